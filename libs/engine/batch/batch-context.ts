@@ -39,7 +39,9 @@ export interface BatchContext {
   readonly stableVectorOf: (shard: number) => VersionVector;
   /** Records of mutation ids that were created up to this time may have been deleted. */
   readonly mutationHorizonMillis: number;
+  /** The current actor of another region, as the recipient of units of a bounded counter. */
   readonly actorOf: ClusterView['actorOf'];
+  /** Whether a region was removed, and this region may take over its units of bounded counters. */
   readonly mayRevoke: ClusterView['mayRevoke'];
   /** The events of this shard that every region has applied. */
   readonly stable: VersionVector;

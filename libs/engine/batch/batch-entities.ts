@@ -44,7 +44,10 @@ export class BatchEntities {
     if (attempts.length > 0) counts.duplicates += 1;
   }
 
-  /** Writes the row of an entity without a patch. */
+  /**
+   * Writes the whole row of an entity, even if it has not changed. A large row is usually stored as an older state plus
+   * a patch, and so still contains removed values. Compaction must delete those too.
+   */
   writeWhole(ref: EntityRef): void {
     const entity = this.of(ref);
     entity.isWrittenWhole = true;
@@ -69,7 +72,10 @@ export class BatchEntities {
     );
   }
 
-  /** The large entities that the batch has only read, for example to reject a command. */
+  /**
+   * The large entities that the batch has only read, for example to reject a command. The executor caches them, because
+   * they are costly to load again.
+   */
   largeUnchanged(): readonly CachedEntity[] {
     const found: CachedEntity[] = [];
     for (const entity of this.working.values()) {
@@ -82,8 +88,8 @@ export class BatchEntities {
   }
 
   /**
-   * Whether the entity's row or log is damaged. Such a row must not enter the cache: only rows from the database are
-   * checked.
+   * Whether the entity's row or log is damaged. Such a row must not enter the cache: a row is compared with its log
+   * only when it is read from the database, so the next batch would trust it.
    */
   private isFaulty({ key }: WorkingEntity): boolean {
     return this.context.data.faultOf(key) !== undefined;

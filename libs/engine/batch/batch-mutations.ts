@@ -39,7 +39,11 @@ export class BatchMutations {
     private readonly context: Pick<BatchContext, 'data' | 'ownActor'>,
   ) {}
 
-  /** The new records, as the commit contains them. */
+  /**
+   * The new records, as the commit contains them. Those of received idempotency keys are separate, because they must
+   * not fail as duplicates. The sender may have deleted its old record and accepted the key again, while this region
+   * still has that record.
+   */
   rows(): Pick<ShardCommit, 'mutations' | 'receivedKeys'> {
     const receivedKeys = [...this.received.values()];
     const mutations =
@@ -80,11 +84,13 @@ export class BatchMutations {
    * @throws Missing
    */
   duplicatesOf(event: Event): readonly MutationRow[] {
+    // Only a strong event has an epoch. The leader alone executes its command, so there is no other attempt.
     return event.epoch === undefined ? duplicatesAmong(this.rowsOf(event.mutation.id), event) : noRows;
   }
 
   add(event: Event): void {
     const { data, ownActor } = this.context;
+    // The loader has skipped the lookup of an id that it assumed to be new. The commit checks that assumption.
     const mustBeNew = event.dot.actor === ownActor && data.assumedNew.has(event.mutation.id);
     const row: NewMutationRow = {
       id: event.mutation.id,
@@ -125,6 +131,7 @@ export function duplicatesAmong(rows: readonly MutationRow[], event: Event): rea
       row.groupIndex === index &&
       !sameDot(row.dot, event.dot) &&
       entityKey(row.entity) === key &&
+      // An idempotency key can be used again after its record has expired. That is a new command.
       !isLaterUse(event, row.dot),
   );
 }

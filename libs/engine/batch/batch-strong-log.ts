@@ -66,6 +66,7 @@ export interface BatchStrongLogContext {
   readonly append: (event: UnstampedEvent) => Event;
   /** @throws Missing */
   readonly storedEvent: (row: Pick<Event, 'dot' | 'entity'>) => Event;
+  /** The memory for the undecided events of the shard. The leader rejects commands when half of it is used. */
   readonly undecidedBytesMax: number;
   /**
    * Applies all events of a group, or none.
@@ -104,11 +105,14 @@ export class BatchStrongLog {
     { key, kind, entity, operations }: PreparedCommand,
     mutations: readonly MutationRow[],
   ): OperatingError | undefined {
+    // The list of voters (the membership) is itself a strong entity. It changes one step at a time, and each step needs
+    // a leader that the previous membership has elected.
     const proposed = isMembership(entity) && parseProposal(operations[0]);
     if (isMembership(entity) && (!proposed || !isNextMembership(proposed, this.consensus.promised)))
       return new OperatingError('not_leader', 'no leader of the latest membership has been elected yet');
     const error = this.checkLeader(key, kind);
     if (error) return error;
+    // One commit cannot both delete the record of a discarded attempt and add that of its retry.
     if (mutations.some((known) => this.discardedMutations.includes(known)))
       return new OperatingError(
         'not_caught_up',
@@ -120,6 +124,8 @@ export class BatchStrongLog {
   /** @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it can */
   checkLeader(key: string, kind?: PreparedCommand['kind']): OperatingError | undefined {
     const { committed, context } = this;
+    // A vote in this batch ends the leadership, although `committed` does not show that yet. A draining leader is
+    // handing the shard over to another region.
     const isSame = sameEpoch(this.consensus.promised, committed.consensus.promised);
     if (committed.isDraining || !isSame || !committed.isServing(context.ownActor))
       return new OperatingError(
@@ -218,10 +224,12 @@ export class BatchStrongLog {
       const { dot, event: known } = row;
       // This batch may have resolved it already: several of its tasks may call this method.
       if (this.removed.has(dotKey(dot))) continue;
+      // After a takeover of the shard, a row has no epoch until its event is read from the log.
       if (row.epoch !== undefined && this.statusAt(row.last ?? dot, row.epoch) === 'undecided') continue;
       const event = known ?? this.context.storedEvent(row);
       // A stored event never changes, so this may be kept even if the batch is not committed.
       if (row.epoch === undefined) this.committed.addUndecided(toUndecided(event), 0);
+      // The events of an atomic change (a group) have consecutive numbers, so the first dot identifies the group.
       const first = dotKey({ actor: dot.actor, seq: dot.seq - (event.group?.index ?? 0) });
       const group = groups.get(first);
       if (group) group.push(event);
@@ -260,7 +268,8 @@ export class BatchStrongLog {
       this.discarded.push({ dot, entity, epoch, mutationId: mutation.id });
       if (record) this.discardedMutations.push(record);
     } else if (!record && !isTypeMovesEntity(entity)) {
-      // Only a decided event gets a mutation record: a discarded one must not block the second try of its command.
+      // A received event gets its mutation record only when it is decided: a discarded one must not block the retry of
+      // its command. The leader's own event has had a record since it was created.
       this.context.mutations.add(event);
     }
   }
@@ -307,6 +316,8 @@ export class BatchStrongLog {
     for (const { dot, epoch: text } of this.discarded) {
       committed.addDiscarded(dot);
       const epoch = parseEpoch(text);
+      // An election never discards a whole term in which the leader has written. So decided entries were lost with a
+      // database, and that has to be reported.
       if (epoch && isOfLostTerm(this.consensus.termStarts, this.decided, { epoch, ...dot }))
         committed.leaderOfLostTerm = dot.actor;
     }

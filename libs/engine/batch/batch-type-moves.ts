@@ -88,6 +88,7 @@ export class BatchTypeMoves {
     const mode = this.modeOf(type);
     if (mode.isClosing) return moving(`${type.name} is being moved to strong`);
     if (mode.kind !== consistency) return moving(`${type.name} has just been moved to ${mode.kind}`);
+    // The record may move this type to eventual. A strong event after it would be missing from its `requiredVector`.
     if (consistency === 'strong' && this.hasUndecidedRecord)
       return moving(`a move of a type in shard ${this.committed.shard} is not decided yet`);
     return mode.requiredVector.size === 0 ? undefined : this.checkHistory(type, entity, mode.requiredVector);
@@ -126,12 +127,14 @@ export class BatchTypeMoves {
   begin(type: EntityType, { to, phase, isAbort }: PhaseRequest): RecordResult {
     const { kind, isClosing, requiredVector, ...current } = this.modeOf(type);
     if (current.phase !== phase) return done;
+    // A closing type still counts as eventual. So a request for eventual aborts its move to strong.
     if (to === kind) {
       if (!isClosing && !isAbort) return done;
       // The next phase needs the same earlier events as this phase.
       return this.record({ kind: 'aborted', type: type.name, phase, requiredVector });
     }
     if (to === 'strong') return isClosing ? done : this.record({ kind: 'closing', type: type.name, phase });
+    // A move to eventual needs no closing, because only this leader has been writing.
     const strongLog = this.strongLogVector();
     return this.record({ kind: 'became-eventual', type: type.name, phase, requiredVector: strongLog });
   }

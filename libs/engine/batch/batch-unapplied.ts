@@ -119,13 +119,17 @@ export class BatchUnapplied {
     for (const row of this.rowsOf(entityKey(entity))) {
       const isUndecided = isWaitingFor(row, 'undecided');
       if (row.state !== 'pending' || isUndecided || row.dot.actor === ownActor) continue;
+      // The reason 'quarantined' means that the event has no fault of its own.
       this.add({ dot: row.dot, entity, state: 'quarantined', reason: 'quarantined' });
       quarantined += 1;
     }
     return quarantined;
   }
 
-  /** Whether a row has to be written again, because the event waits for something else now, or is no longer watched. */
+  /**
+   * Whether a row has to be written again, because the event waits for something else now, or is no longer watched. The
+   * index stops watching a dependency when it triggers the replay of the event. Only a written row is watched again.
+   */
   isChanged(row: UnappliedRow, now: WaitCause): boolean {
     if (!hasCause(row, now)) return true;
     return !this.added.has(dotKey(row.dot)) && !this.committed.isWatched(row);

@@ -143,8 +143,9 @@ function createGroup(batch: CreationContext, command: PreparedCommand, metBytesM
 }
 
 /**
- * Only a leader can keep a group together, so a type that was moved to eventual takes part in none. The rejection is final only when
- * this region has the events from before the move: the command may be a retry of one of them.
+ * Rejects an atomic change that includes a type that was moved to eventual, because only a leader can keep a group
+ * together. The rejection is final only when this region has the events from before the move: the command may be a
+ * retry of one of them.
  */
 function checkAtomic(
   batch: CreationContext,
@@ -165,11 +166,13 @@ type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } |
 /** The position of an event in the stream of this region. */
 interface StreamPosition {
   readonly seq: number;
+  /** The hash of the previous event of the stream. */
   readonly prev: string;
   readonly clock: HybridClock;
   readonly group: Event['group'];
   /** The consistency with which the command was routed. It is rejected if its type has another one by now. */
   readonly consistency: Consistency;
+  /** The room for `met`, the list of conflicts that the event overwrites. */
   readonly metBytesMax: number;
 }
 
@@ -205,6 +208,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const domainEvent = part.domainEvent && decideDomainEvent(type, part.domainEvent);
   if (domainEvent && 'code' in domainEvent) return rejectionOf(domainEvent);
   const event = eventOf(part, { at, position, type, shard: batch.shard, changes: decision.changes });
+  // Adds the facts about this state that other regions need to merge deletes with concurrent updates.
   Object.assign(event, carriedByEvent(type, state, part.kind, context.ownActor));
   const stateLength = entity.stateLength();
   if (stateLength > context.limits.entityBytesMax && !fitsFullEntity(state, event))
@@ -221,6 +225,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const { phase } = batch.moves.modeOf(type);
   if (consistency === 'strong') event.epoch = batch.strong.epoch;
   if (phase > 0) event.phase = phase;
+  // Other regions may have another schema, or none for this type. So the event states its type's options.
   if (differingOption(type, defaultOptions)) event.options = optionsOf(type);
   if (part.kind === 'erase')
     event.erasure = context.hashing.base64Url(
@@ -280,7 +285,11 @@ function checkReady(
   return error ? { kind: 'rejected', error } : checkUnapplied(part, unapplied, context);
 }
 
-/** A release can add a bounded counter or a required field to a type that was moved. Their promises hold only under the declared consistency. */
+/**
+ * `type.consistency` is the consistency that the schema declares, and differs from `consistency` if an operator has
+ * moved the type. A later release can add a bounded counter or a required field to such a type. Their guarantees hold
+ * only under the declared consistency.
+ */
 function checkMovedFields(
   { operations }: PreparedCommand,
   type: EntityType,
@@ -381,6 +390,7 @@ function checkVersion(
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => isUnchangedSince(state, version)))
     return reject('precondition_failed', `the entity has another version ${where} than If-Match names`);
   if (!observed) return undefined;
+  // A change that is based on a read from before an erasure could write the erased data again.
   if (observed.size > 0 && isErased({ context: observed }, erased?.by))
     return reject('precondition_failed', 'the entity was erased after the observed version; read it again');
   if (isStrong && !isUnchangedSince(state, observed))
@@ -395,7 +405,10 @@ function checkVersion(
     : reject('not_caught_up', 'this region has not received the observed version yet');
 }
 
-/** A command has to wait for unapplied events that its session has seen, and for those of its own region. */
+/**
+ * A command has to wait for the unapplied events of its entity that its session has seen. It also waits for those of
+ * its own region, because an entity gets the events of one actor in order.
+ */
 function checkUnapplied(
   command: PreparedCommand,
   unapplied: BatchUnapplied,
@@ -403,11 +416,13 @@ function checkUnapplied(
 ): RejectedDecision | undefined {
   if (unapplied.isEmpty) return undefined;
   const { key } = command;
-  // A session that has seen an event has seen the earlier ones of its actor.
+  // A session that has seen an event has seen the earlier ones of its actor, so the first row of each actor is enough.
+  // But a quarantined row can matter at any position.
   const rows = unapplied.isQuarantined(key) ? unapplied.rowsOf(key) : unapplied.firstRowsOf(key, () => true);
   for (const row of rows) {
     const isOwn = row.dot.actor === context.ownActor;
-    // A quarantined event may have changed the escrow of this region. An erasure needs none.
+    // A quarantined event may have changed this region's share of a bounded counter (its escrow). An erasure uses no
+    // escrow.
     const mayChangeEscrow =
       row.state === 'quarantined' &&
       command.kind !== 'erase' &&

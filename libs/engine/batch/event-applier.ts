@@ -100,7 +100,8 @@ export class EventApplier {
    * @throws Missing
    */
   retryUnapplied(entity: EntityRef): void {
-    // Also a release that can read the entity does not find these events in its history.
+    // Events whose entity could not be decoded are stored under this placeholder type. They stay quarantined even if a
+    // later release can decode them, because the history of their real entity would not include them.
     if (entity.type === unreadableType) return;
     const key = entityKey(entity);
     if (this.context.data.faultOf(key) || this.hasLastingQuarantine(key)) return;
@@ -108,11 +109,15 @@ export class EventApplier {
     while (this.retryOthers(key));
   }
 
-  /** @throws Missing */
+  /**
+   * Whether an event that caused the quarantine of the entity would be quarantined again now.
+   *
+   * @throws Missing
+   */
   private hasLastingQuarantine(key: string): boolean {
     if (!this.unapplied.isQuarantined(key)) return false;
     const quarantined = this.unapplied.rowsOf(key).filter(({ state }) => state === 'quarantined');
-    // Rows with the reason 'quarantined' are held by the others.
+    // A row with the reason 'quarantined' has no fault of its own. It only follows another quarantined event.
     const causes = quarantined.filter(({ reason }) => reason !== 'quarantined');
     return causes.some((row) => this.staysQuarantined(this.parts.storedEvent(row)));
   }
@@ -237,6 +242,8 @@ export class EventApplier {
     const { data } = this.context;
     const { state, stored } = entities.of(event.entity);
     const dots = appliedAttempts(mutations.duplicatesOf(event), state, event);
+    // An attempt that an earlier batch has applied must be read from the log, and is left out if it was compacted. An
+    // attempt that this batch has applied is in memory.
     const isCommitted = (dot: Dot): boolean => stored !== undefined && includes(stored.state.seen, dot);
     const missing = dots.filter((dot) => isCommitted(dot) && !data.hasAttempt(dot));
     if (missing.length > 0) throw new Missing({ kind: 'attempts', event, dots: missing });
@@ -323,16 +330,21 @@ export class EventApplier {
   private isOrphaned(event: Event, readiness: Readiness): boolean {
     const { lastSeqs } = this.context;
     const { committedSeq, entities } = this.parts;
-    // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this event.
+    // An event that this batch has stored is not discarded yet, because a commit cannot add and remove the same
+    // mutation record. `DependencyWatch` replays it later. A strong event (with an epoch) is discarded only by its log.
     const isCommitted = event.dot.seq <= committedSeq(event.dot.actor);
     if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
-    // No region executes a command after it has applied an attempt of it. So this context names events of a branch that was given up.
+    // `duplicate_in_context`: the event claims to have seen another attempt of its own command, but no region executes
+    // such a command again. The cause is a fork: a restored database has used event numbers twice, and the context
+    // refers to the branch that was given up.
     if (readiness.kind === 'quarantined')
       return readiness.reason === 'duplicate_in_context' && lastSeqs.has(event.dot.actor);
     return this.groupOf(event).some(({ entity, context }) => {
       const dot = firstMissing({ wanted: context, have: entities.of(entity).seen });
       const last = dot && lastSeqs.get(dot.actor);
       if (!dot || last === undefined) return false;
+      // The missing event lies beyond the end of its stream. Or the whole stream is here, and the event is neither
+      // applied nor waiting.
       return isLost(lastSeqs, dot) || (committedSeq(dot.actor) >= last && !this.mayStillCover(entity, dot));
     });
   }
@@ -403,7 +415,8 @@ export class EventApplier {
         : this.firstUnseenBy(event),
       phase: type ? this.parts.phaseOf(type, event) : 'fits',
     });
-    // Otherwise an invalid event would keep a later release from declaring its type or its field.
+    // The catalog (the database's list of types and field keys) gets new entries only from valid events. An entry from
+    // an invalid event would keep a later release from declaring that type or field.
     if (catalog === 'unlisted' && readiness.kind !== 'quarantined')
       throw new Missing({ kind: 'catalog', write: catalogWriteOf(cataloged) });
     if (readiness.kind !== 'ready') return readiness;

@@ -92,7 +92,8 @@ function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
   let mayDiffer = false;
   for (const event of applied) {
     const isLater = laterAttempts?.has(event) === true;
-    // Each attempt of an erasure erases what has not seen it.
+    // Each attempt of an erasure can erase further events, so each is published. A later attempt gets no id from its
+    // command, because consumers would drop it as a duplicate.
     if (event.erasure !== undefined)
       changes.push(writeOf(type, event, isLater ? undefined : idOf(event, context)));
     else if (isErased(event, state.erased?.by)) continue;
@@ -211,6 +212,7 @@ function valueJson(
   if (!value) return 'null';
   if (fields.length === 0) return '{}';
   const json = JSON.stringify(value);
+  // A UTF-16 code unit takes at most 3 bytes in UTF-8, so a short string needs no encoding.
   return 3 * json.length <= bytesMax || hashing.utf8(json).length <= bytesMax ? json : undefined;
 }
 
@@ -235,7 +237,10 @@ function recordOf(
   return { entity, id, body };
 }
 
-/** The JSON of a `PublishedRecord`. A restored database sends its waiting records under its new actor. */
+/**
+ * The JSON of a `PublishedRecord`. The actor is added only now, so a restored database sends its waiting records under
+ * its new actor. A record without an id gets one from its place in the outbox.
+ */
 export function cloudEventOf(row: OutboxRow, { deployment, actor }: RegionIdentity): string {
   const { entity, shard, sequence, body, id = `${actor}:${sequence}` } = row;
   const source = `/atoll/${deployment}/${entity.type}`;

@@ -89,20 +89,25 @@ export class WorkingEntity {
   apply(event: Event, attempts: readonly Event[]): void {
     const { type, counts } = this;
     const state = evolve(type, this.state, event, attempts);
-    // An erasure empties the state, and keeps its dependencies.
+    // An entity keeps the causal dependencies of its events until all regions have applied them. They are taken from
+    // the state before `evolve`, because an erasure empties the state and must not drop them.
     let { dependencies } = this.state;
     if (dependencies !== undefined || event.dependencies !== undefined)
       dependencies = combineDependencies(dependencies, event.dependencies, this.context.stableVectorOf);
     this.state = dependencies === state.dependencies ? state : { ...state, dependencies };
     this.added.push(event);
     if (attempts.length > 0) (this.laterAttempts ??= new Set()).add(event);
+    // Only for metrics. A conflict between a delete and an update has `everyField` in place of a field.
     const fieldKey = conflictWithSide(type, state, event)?.fieldKey;
     if (fieldKey === undefined) return;
     const policy = fieldKey === everyField ? 'delete' : policyOf(fieldKey).name;
     counts.conflicts.push({ type: type.name, policy });
   }
 
-  /** The length of the encoded state. It is encoded again only if the events of this batch may have taken it beyond its limit. */
+  /**
+   * The length of the state when it was last encoded, for the check against `entityBytesMax`. Encoding is costly, so it
+   * is repeated only if the events of this batch may have taken the state beyond that limit.
+   */
   stateLength(): number {
     if (this.countedEvents === this.added.length) return this.measuredLength;
     const { entityBytesMax } = this.context.limits;
@@ -120,6 +125,7 @@ export class WorkingEntity {
   toRow(): WrittenRow {
     const { type, state } = this;
     const { largeEntityBytes } = this.context.limits;
+    // A large entity reuses the JSON of its unchanged parts.
     const json =
       this.measuredLength > largeEntityBytes
         ? { state: cachedStateJson(state), value: cachedValueJson(state) ?? null }

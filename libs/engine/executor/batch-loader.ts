@@ -101,6 +101,8 @@ export class BatchLoader {
       loaded.set(one, data);
       for (const item of one.items) {
         if (item.kind === 'task' && item.before) await item.before();
+        // `state.mutations` is a filter in memory that saves most lookups, but it knows only this shard. That is enough
+        // for an event. The id of a command must be unused in all shards, which is checked later (`assumedNew`).
         const trustsFilter = item.kind === 'event' || (item.kind === 'command' && isOptimistic);
         for (const subject of subjectsOf(item)) {
           const { mutationId: id } = subject;
@@ -149,6 +151,7 @@ export class BatchLoader {
       causalVectorOf: causal,
       actorOf: (region) => {
         const known = knowledge.actorOf(region);
+        // If the region has replaced its database, the actor that this shard has accepted takes precedence.
         return known && (shard.actors.replacementRecords.get(region)?.actor ?? known);
       },
       mayRevoke: (region) => mayRevoke(shard, region, this.context),
@@ -298,6 +301,8 @@ export class BatchLoader {
     const states = new Map(
       await slices.map(found.entities, (row) => [entityKey(row.entity), this.decode(row)] as const),
     );
+    // A row must have the same version as its log. An entity with applied events in the log (`logged`) but no row has
+    // lost its row. An entity with neither is new. Cached states were checked when they were read.
     const rows = [...entities].flatMap(([key, entity]) =>
       states.has(key) || found.logged.has(key) ? this.rowToCheck(entity, states.get(key)) : [],
     );
@@ -326,7 +331,12 @@ export class BatchLoader {
     return [{ type, entity, shard, present: found?.state ?? emptyEntity }];
   }
 
-  /** @throws OperatingError if the batch needs a damaged event even without changing its entity, as the strong log does */
+  /**
+   * Reads up to `limit` events of a stream from `dot` on, with their mutation records. If the event is damaged, its
+   * entity gets a fault, and the next decision leaves that entity alone.
+   *
+   * @throws OperatingError if the batch still needs the damaged event after that, as the strong log does
+   */
   private async loadEvents(
     work: ShardWork,
     data: BatchData,

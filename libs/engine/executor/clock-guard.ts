@@ -101,6 +101,7 @@ export class ClockGuard {
     try {
       await this.readDatabaseClock();
     } catch (error) {
+      // While Postgres is down, its last sample expires, and the clocks of the other regions remain.
       if (!isStorageError(error)) throw error;
     }
     this.report();

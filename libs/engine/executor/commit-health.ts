@@ -88,7 +88,8 @@ export class CommitHealth {
 
   private problemFor(millisMin: number): OperatingError | undefined {
     const { failure, now } = this;
-    // Until the last failure: without work, nothing shows that a brief one has ended.
+    // The duration ends at the last failed commit, and not now. Otherwise one brief failure would grow into a long one
+    // while the process has nothing to commit.
     if (failure && failure.lastMillis - failure.sinceMillis >= millisMin)
       return new OperatingError(
         'unavailable',

@@ -204,7 +204,8 @@ export class Executor {
           }),
       );
       for (const decision of decisions) await decision.decide();
-      // `mutation_reused` goes before any other error of a command.
+      // The commit checks the ids that were assumed to be new, but only those of accepted commands. A rejected command
+      // needs the check too, because `mutation_reused` takes precedence over its other errors.
       const unchecked = decisions.flatMap(({ uncheckedIds }) => uncheckedIds);
       if (unchecked.length > 0 && (await loader.hasRecords(unchecked))) return { kind: 'too-optimistic' };
       hasDependents = isOptimistic && decisions.some(({ batch }) => batch.hasDependents);
@@ -233,16 +234,19 @@ export class Executor {
       const { fenced } = await this.parts.health.observe(() =>
         this.context.log.shards.commit(commits, isLinked),
       );
+      // If one of the linked shards is fenced, the database has committed none of them.
       if (isLinked && fenced.length > 0) return { kind: 'too-optimistic' };
       return { kind: 'committed', shards, fenced: new Set(fenced) };
     } catch (error) {
       if (error instanceof CommitUnknown) return { kind: 'unknown', shards, error };
       if (!isStorageError(error) && !isRejection(error)) throw error;
+      // The cause may be a mutation id that was wrongly assumed to be new.
       const checksIds = commits.some(({ mutations }) => mutations.some(({ mustBeNew }) => mustBeNew));
       if (checksIds && isRejection(error)) return { kind: 'too-optimistic' };
       const patched = commits.flatMap(({ entities }) => entities.filter(({ patch }) => patch));
       if (!isRejection(error) || patched.length === 0) return failureOf(error, hasDependents);
-      // One of these rows may have been deleted or replaced outside Atoll. The next attempt has no patches.
+      // A large row is written as a patch, which fails if the row was deleted or replaced outside Atoll. The next
+      // attempt writes these rows whole.
       for (const { entity } of patched) this.parts.cache.forgetWhole(entityKey(entity));
       return { kind: 'unavailable' };
     }
@@ -506,6 +510,7 @@ export class Executor {
       );
     else if (item.kind === 'event') {
       const { dot } = item.stored.event;
+      // A stream has no gaps, so the later events of this actor cannot be stored either.
       queues.state.stoppedStreams.set(dot.actor, { dot, reason: 'rejected' });
     }
   }
@@ -513,6 +518,7 @@ export class Executor {
   private async putBack(work: readonly ShardWork[]): Promise<void> {
     if (work.length === 0) return;
     for (const one of work) this.parts.workQueue.putBack(one);
+    // Only a failure needs a pause. Deferred commands were left because the batch had no time for them.
     if (!work.every(({ isDeferred }) => isDeferred))
       await sleep(this.context.clock, this.context.timing.retryMillis);
   }
@@ -527,6 +533,7 @@ const nothingReliedOn: ReliedOn = new Map();
 function failureOf(error: unknown, hasDependents: boolean): Failure {
   const isSlow = error instanceof CommitTimedOut;
   if (isStorageError(error) && !isSlow) return { kind: 'unavailable', error };
+  // The cause may be a pending event that the batch has applied besides its items. Bisection would blame an item.
   if (hasDependents) return { kind: 'too-optimistic', error };
   return { kind: isSlow ? 'too-slow' : 'rejected', error };
 }

@@ -130,11 +130,13 @@ export class Ownership {
 
   private async updateLeases(): Promise<void> {
     try {
+      // The database counts the rounds of all processes, so a count that goes back reveals a restore.
       const counted = await this.context.log.ownership.countRenewal();
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
       this.parts.owners.isServerChecked = counted.isServerChecked;
-      // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
+      // The count stands still until a restart is checked. It may come from a restored database, so it is not recorded
+      // before that.
       if (counted.isServerChecked)
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       this.noteServerStart(counted.serverStart);
@@ -142,7 +144,8 @@ export class Ownership {
       await this.renew();
       const owners = await this.readOwners();
       if (owners === 'restored') return this.parts.onDatabaseChange('restored');
-      // The state of a shard that this process owns is in its memory. That of any other shard may be missing commits.
+      // Until a restart is checked, the process keeps its shards, because their state is in its memory. It takes over
+      // no others: their rows may be missing commits.
       const hasFree = await this.rebalance(owners, counted.isServerChecked);
       if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
     } catch (error) {
@@ -206,7 +209,8 @@ export class Ownership {
       this.context.timing.leaseMillis,
     );
     for (const { shard, ownerEpoch, state } of claimed) {
-      // This process may have raised the owner epoch itself in the meantime.
+      // The executor raises the owner epoch after a commit without a response. A renewal with the former epoch then
+      // fails, although the shard is not lost.
       if (!lost.includes(shard)) state.leaseUntilMillis = leaseUntilMillis;
       else if (state.fence.ownerEpoch === ownerEpoch) this.parts.listener.lost(shard);
     }
@@ -239,6 +243,8 @@ export class Ownership {
     const plan = planOwnership({
       self: this.process.id,
       liveProcesses: processes.map(({ id }) => id),
+      // This process can have the lease of a shard without its state, for example after a failed load. Such a shard
+      // counts as free, so it is taken over again.
       claims: owners.map((owner) =>
         owner.owner === this.process.id && !ownedShards.stateOf(owner.shard)
           ? { ...owner, leaseRemainingMillis: 0 }
@@ -269,7 +275,8 @@ export class Ownership {
     this.parts.owners.peerProcesses = [...new Set(live.map((one) => one.address))].filter(
       (one) => one !== address,
     );
-    // A process that was killed before the start of this process may have had its address.
+    // A process that was killed before the start of this process may have had its address, and still looks alive. So
+    // another process counts only if its last renewal (`ageMillis` ago) was well after that start.
     const runMillis = clock.monotonicMillis() - this.startedMillis;
     const isShared = live.some(
       (one) => one.id !== id && one.address === address && one.ageMillis < runMillis / 2,
@@ -293,7 +300,7 @@ export class Ownership {
     if (image.fence.ownerEpoch !== taken.ownerEpoch) return undefined;
     const stored = new Map(image.cursors.map((cursor) => [cursor.actor, cursor.stored]));
     const { entityLog } = this.parts;
-    // A shard without a promise has no term starts.
+    // A term start is the first log entry of a leader of strong types. A shard that has promised no epoch has none.
     const termStarts = await entityLog.records(
       { entity: shardEntity(shard), shard },
       image.promised === '' ? emptyVector : stored,

@@ -101,7 +101,7 @@ export class ShardOwners {
     }
   }
 
-  /** Whether a shard had no owner at any reading since this time. */
+  /** Whether every reading since this time has shown the shard without an owner. */
   isVacantSince(shard: number, millis: number): boolean {
     return (this.vacantSince.get(shard) ?? Infinity) <= millis;
   }

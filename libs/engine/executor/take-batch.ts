@@ -119,7 +119,8 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
   const room = progress.itemsLeft;
   if (share > 0) takeEvents(partial, progress, rules);
   const beyondShare = Math.max(0, room - progress.itemsLeft - share);
-  // After a long range, at most two batches take no events. Strong writes wait for them.
+  // The next batches make up for the excess. It is capped, so at most two of them take no events after a long fetched
+  // range: strong writes wait for received events.
   const excessEvents = isDelayed ? Math.min(beyondShare, eventsBesideWritesMax) : 0;
   return {
     work: partial.filter(({ items }) => items.length > 0),
@@ -136,7 +137,8 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
 function takeLocalItems(all: readonly PartialWork[], progress: Progress, rules: BatchRules): void {
   const partial = all.filter(({ queues }) => localItemsOf(queues) > 0);
   const evenShare = Math.max(1, Math.floor(progress.itemsLeft / 2 / Math.max(1, partial.length)));
-  // At least one item of every shard, whatever the limit: shards at the end of the list would starve.
+  // Each shard gets at least one item, even beyond `batchItemsMax`, or those at the end of the list would starve. Only
+  // the limit of bytes ends this early.
   for (const shard of partial)
     while (shard.items.length < evenShare && progress.bytesLeft > 0 && takeOne(shard, progress, rules));
   while (hasRoom(progress)) {

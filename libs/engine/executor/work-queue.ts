@@ -267,6 +267,8 @@ export class WorkQueue {
    */
   async betweenBatches(shard: number, work: () => Promise<void>): Promise<void> {
     let done: Promise<void> | undefined;
+    // A repeated batch calls `before` again, so the promise is kept. Its error goes to the caller, and not to the
+    // batch.
     const before = (): Promise<void> => (done ??= work()).catch(() => undefined);
     await this.task(
       shard,
@@ -340,6 +342,7 @@ export class WorkQueue {
     if (this.batchWith(worker)) return [];
     const isChainDue = this.isChained && this.separateBatches >= separateBatchesMin;
     if (!this.isSmall && !isChainDue) return [worker];
+    // A joint batch needs the shards of all workers, so it waits until the running batch has ended.
     return this.inProgress.size > 0 ? [] : this.workers;
   }
 
@@ -402,6 +405,7 @@ export class WorkQueue {
       if (!next) return undefined;
       this.itemLeft(next);
       if (next.deadlineMillis < nowMillis) {
+        // An expired command shows a long wait, but adds nothing to the throughput.
         this.congestion.recordTaken(0, nowMillis - next.queuedMillis, nowMillis);
         next.reject(
           new OperatingError(
@@ -451,6 +455,8 @@ export class WorkQueue {
     queues.commands.unshift(commands);
     queues.events.unshift(events);
     this.queuedItems += items.length;
+    // If the shard was lost during the batch, no worker reads these queues any more. Its events can be dropped, because
+    // the next owner gets them again.
     const isCurrent = worker.shards.get(queues.state.shard)?.state === queues.state;
     if (this.closed || !isCurrent) {
       for (const work of queues.commands.drain()) {
@@ -480,6 +486,7 @@ export class WorkQueue {
     for (const resume of this.waitingForRoom.splice(0)) resume();
   }
 
+  /** A shard that was never owned gets the first worker, where the caller then finds no queues for it. */
   private workerOf(shard: number): Worker {
     const worker = this.workerByShard.get(shard) ?? this.workers[0];
     assert(worker !== undefined, 'there is a worker');

@@ -73,7 +73,8 @@ export class CongestionDetector {
     const isBounded = this.lengthMax(nowMillis) < Infinity;
     const keepsUp = isEmptied && !isBounded && waitedMillis < slowBatchMillis;
     this.lateBatches = keepsUp ? 0 : this.lateBatches + 1;
-    // While a bound is relaxed, a second tolerance would let it grow to several seconds.
+    // The tolerance applies only without a bound. A bound doubles each second, so another tolerance would let the queue
+    // grow to several seconds of work.
     const isTolerated = nowMillis - this.longWaitsSinceMillis < toleranceMillis && !isBounded;
     if (this.lateBatches < lateBatchesMin || isTolerated) return;
     this.congestedAtMillis = nowMillis;

@@ -28,7 +28,10 @@ const turnScaleMax = 8;
 
 /** Interval at which reads ask whether the database has room for them. */
 const backlogPollMillis = 2;
-/** A client may have so many reads in progress during a backlog of the database. Feeds or other clients may keep that up for ever. */
+/**
+ * During a backlog of the database, a client may still have this many reads in progress. Its reads cannot wait for the
+ * end of the backlog, because feeds or other clients may keep it up for ever.
+ */
 export const backlogReadsMax = 16;
 /** A read counts towards `backlogReadsMax` for this time. If it takes longer, it is a feed, or waits for another region. */
 const countedReadMillis = 1_000;
@@ -85,7 +88,9 @@ type Flow =
   | { readonly kind: 'flowing' }
   | {
       readonly kind: 'delayed';
+      /** The length of the lane when the delay began. */
       readonly length: number;
+      /** The duration of the delay up to `atMillis`. A stall adds at most `stallMillis`. */
       readonly forMillis: number;
       readonly atMillis: number;
     }
@@ -200,6 +205,7 @@ export class RequestQueue {
   }
 
   private isLight({ isRead, waiting, requestMillis }: Lane): boolean {
+    // Such reads are cheap for the thread, but the database is the bottleneck.
     if (isRead && this.hasReadBacklog()) return false;
     return waiting.size <= lightQueue.lengthMax && requestMillis <= lightQueue.requestMillisMax;
   }
@@ -212,6 +218,8 @@ export class RequestQueue {
       if (lane.waiting.size === 0) this.active.delete(lane);
     }
     this.cancelPoll?.();
+    // If requests wait but no lane can start one, they are reads that wait for the database. Nothing signals the end of
+    // its backlog, so they poll.
     if (this.nextLane()) this.scheduleSteps();
     else if (this.length > 0)
       this.cancelPoll = this.clock.after(backlogPollMillis, () => this.scheduleSteps());
@@ -265,6 +273,7 @@ function flowAfter(
   if (flow.kind !== 'delayed') return { kind: 'delayed', length, forMillis: 0, atMillis: nowMillis };
   if (length <= flow.length * drainedShare) return flowing;
   const forMillis = flow.forMillis + Math.min(nowMillis - flow.atMillis, stallMillis);
+  // The added constant keeps a few more requests in a short lane from counting as growth.
   const hasGrown = length > flow.length * grownShare + sheddingLengthMax;
   return forMillis < (hasGrown ? growthToleranceMillis : toleranceMillis)
     ? { ...flow, forMillis, atMillis: nowMillis }

@@ -191,6 +191,7 @@ export class Admission {
    */
   holdCommand(client: string, { bytes }: Pick<PreparedCommand, 'bytes'>): number {
     const counted = Math.min(waitingCommandBytes + bytes, this.commandBytes.max);
+    // `endCommand` counts this rejection in the metric, so `rejection` would count it twice.
     if (!this.commandBytes.take(client, counted))
       throw new OperatingError('overloaded', details.commands(client));
     return counted;

@@ -126,6 +126,7 @@ export class CommandHandler {
     const { horizon, sessions, stable } = this.parts;
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
     const isLocal = acks === undefined || acks === 'local';
+    // Only the shard's owner knows whether the type is strong now. If it is, `waitForAcks` computes the number again.
     const acksNeeded = isLocal
       ? 0
       : requiredAcks(acks, command, { types, regions: allRegions.length, isStrong: false }).needed;
@@ -152,6 +153,7 @@ export class CommandHandler {
     const type = types.get(command.entity.type);
     const state = ownedShards.stateOf(shard);
     if (!type || !state || command.also || command.consistency === 'causal' || acksNeeded > 0) return false;
+    // A write of a bounded counter may have to wait for units (escrow) from another region.
     if (transfers.hasEscrow(command) || !cursors.hasStored(session)) return false;
     return modeOf(state.strong.moves, type).kind === 'eventual';
   }
@@ -162,11 +164,13 @@ export class CommandHandler {
     const { workQueue } = this.parts;
     const { shard, prepared, deadlineMillis } = write;
     const takeFullPath = (): void => {
+      // The mutation id has been used now, so the next attempt has to look up its record.
       write.prepared = { ...prepared, isFirstTry: false };
       answer.follow(complete());
     };
     workQueue.queueCommand(shard, prepared, deadlineMillis, {
       done: (committed) => {
+        // For a retry of a stored command, the batch returns only the dot. The full path reads the rest from the log.
         if (isComplete(committed)) answer.succeed(this.outcomeOf(write, committed, []));
         else takeFullPath();
       },
@@ -203,6 +207,8 @@ export class CommandHandler {
       ? requiredAcks(prepared.acks, command, { types, regions: allRegions.length, isStrong }).needed
       : write.acksNeeded;
     if (needed === 0) return [];
+    // `replayed` makes the tracker ask the regions at once, instead of first waiting for their acks. A strong write
+    // needs that too, because another region may have executed it.
     const event = isStrong
       ? { shard, dot: lastDot(decided), replayed: true, isStrong: true }
       : { shard, dot: decided.dot, replayed: decided.replayed };

@@ -162,6 +162,7 @@ export class CommandRouter {
   /** @throws OperatingError owner_moved */
   private destinationOf({ shard, command, isForwarded }: RoutedCommand): Destination {
     const { strongCommands, ownedShards } = this.parts;
+    // For a forwarded command whose shard is not here, `consistencyOf` throws `owner_moved`.
     if (!isForwarded && !ownedShards.stateOf(shard)) return 'owner';
     return this.consistencyOf(shard, command) === 'eventual' || strongCommands.isLeader(shard)
       ? 'here'
@@ -208,6 +209,7 @@ export class CommandRouter {
     const { allRegions, types } = this.context;
     const { strongCommands } = this.parts;
     const regions = allRegions.length;
+    // `isEarly`: the client has asked for fewer acks than a majority, and the type allows that.
     const { needed, isEarly } = requiredAcks(command.acks, command, { types, regions, isStrong: true });
     const needsAcks = needed > 0;
     return strongCommands.submit(

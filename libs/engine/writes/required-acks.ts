@@ -26,6 +26,7 @@ export function requiredAcks(
   }: { readonly types: EntityTypes; readonly regions: number; readonly isStrong: boolean },
 ): RequiredAcks {
   if (isStrong) {
+    // Each type can reject the request. All types that accept it give the same result.
     const [first] = [entity, ...also.map((part) => part.entity)].map(({ type }) => {
       const required = strongAcks(acks, types.get(type)?.acks, regions);
       if (required) return required;

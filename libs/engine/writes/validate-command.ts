@@ -20,15 +20,17 @@ export interface CommandRules {
  * Rejects what no client may send, whatever the state of the entities is. The batch checks the rest, because it needs
  * that state: values, permitted transitions, and mutation ids that were used before.
  *
- * @throws OperatingError unknown_type, unknown_field, too_large, invalid_value, unknown_operation, cross_partition, duplicate_entity
+ * @throws OperatingError unknown_type, unknown_field, too_large, invalid_request, unknown_operation, cross_partition, duplicate_entity
  */
 export function validateCommand(command: Command, rules: CommandRules): void {
   const parts = partsOf(command);
   for (const { entity } of parts)
+    // The list of voters is stored as an entity of an internal type, which clients must not write.
     if (isMembership(entity))
       throw new OperatingError('unknown_type', `there is no entity type ${entity.type}`);
   validateParts(command, rules);
   for (const [index, part] of parts.entries()) {
+    // A name with a colon would be read as a field key, the internal name under which a field is stored.
     const keyAt = part.operations.findIndex(({ field }) => field.includes(':'));
     if (keyAt >= 0)
       throw rejection(
@@ -48,7 +50,7 @@ export function validateCommand(command: Command, rules: CommandRules): void {
  * Validates a command that another region sends to the leader of a shard. It may change memberships, and contain the
  * operations that regions use among themselves.
  *
- * @throws OperatingError invalid_request, too_large, invalid_value, cross_partition, duplicate_entity
+ * @throws OperatingError invalid_request, too_large, unknown_type, cross_partition, duplicate_entity
  */
 export function validateForwarded(
   command: Command,
@@ -66,6 +68,7 @@ const partsOf = (command: Command): readonly CommandPart[] =>
 
 function validateParts(command: Command, { types }: CommandRules): void {
   const parts = partsOf(command);
+  // In a dry run, the parts are successive changes of one entity, and not an atomic change of several.
   const isAtomic = !command.isDryRun;
   if (!isAtomic && parts.some(({ entity }) => entityKey(entity) !== entityKey(command.entity)))
     throw new OperatingError('invalid_request', 'the changes of a dry run must have one entity');
@@ -136,6 +139,7 @@ export function checkMutationId(
       `a mutation id has 1 to ${mutationIdLengthMax} characters`,
     );
   const origin = originOf(id);
+  // An idempotency key that the client has chosen contains no time, so its age is unknown.
   if (!origin) return;
   const now = clock.wallMillis();
   if (origin.createdMillis <= Math.max(horizon.millis, now - timing.mutationRetentionMillis))
