@@ -79,6 +79,9 @@ export interface LoggedEntity extends TypedEntity {
 type FoundEntity = (LoggedEntity & { readonly kind: 'logged' }) | LogFault;
 
 export interface OutlinedEntity extends TypedEntity {
+  /**
+   * The facts that a replay needs in advance: the applied events, the attempts of retried commands, and the erasures.
+   */
   readonly outline: LogOutline;
 }
 
@@ -220,6 +223,7 @@ export class EntityLog {
     const histories = new Map<HistoryRequest, History>();
     for (const { request, baseSnapshot, ranges } of wanted) {
       const own = runs.splice(0, ranges.length);
+      // The limit on bytes has ended the read, or an actor has filled its page. More events may exist in both cases.
       if (own.length < ranges.length || own.some(({ rows }) => rows.length === firstPageEvents)) continue;
       const checked = this.checkForReplay(outlined(request), own);
       if (checked.kind === 'events') histories.set(request, { ...checked, baseSnapshot });
@@ -235,6 +239,7 @@ export class EntityLog {
   ): Promise<Replayed | ReadFailure> {
     const { entity, present } = logged;
     const { history, usesCheckpoint = false } = options;
+    // Erased events stay in the log for some time, but no read may show a state from before the erasure.
     if (goal.kind === 'state' && present.erased && !covers(goal.upTo, present.erased.events))
       return { kind: 'compacted', detail: `The history of ${entityKey(entity)} begins with an erasure` };
     for (;;) {
@@ -244,7 +249,8 @@ export class EntityLog {
       if (from.kind !== 'start') return this.faulty.report(logged, from);
       const result = await this.replayFrom(outlined(logged), from, goal, options);
       if (result.kind !== 'damaged' && result.kind !== 'unreadable') return result;
-      // No compaction explains a fault in an attempt that stays below the base snapshot.
+      // The base snapshot included this event before the replay began. So no concurrent compaction caused the fault,
+      // and a retry would never end.
       if (result.dot && includes(from.baseSnapshot.state.seen, result.dot))
         return this.faulty.report(logged, result);
       if ((await this.explain(logged, result)).kind !== 'compacted') return result;
@@ -263,6 +269,7 @@ export class EntityLog {
   ): Promise<Replayed | ReadFailure> {
     const { clock, telemetry } = this.context;
     const { type, entity, outline } = subject;
+    // A replay only goes forward. If the checkpoint is already past the wanted state, it starts at the base snapshot.
     const start = [latest, baseSnapshot.state].find((one) => kind === 'snapshot' || canReach(one, upTo));
     if (!start) return compacted(entity, baseSnapshot);
     const replay = new Replay({ type, outline, start, upTo, lateActor });
@@ -275,6 +282,8 @@ export class EntityLog {
       const read = history ?? this.checkForReplay(subject, page?.runs ?? []);
       if (read.kind !== 'events') return read;
       const events = replay.addPage(read.events, page?.limit ?? Infinity);
+      // A command that was retried in several regions has several events. Merging one needs the others, also those of
+      // earlier pages.
       const attempts = await this.passedEvents(subject, replay.missingAttempts(events), baseSnapshot);
       if (attempts.kind !== 'events') return attempts;
       const known = new Map([...attempts.events, ...events].map((event) => [dotKey(event.dot), event]));
@@ -359,6 +368,10 @@ export class EntityLog {
     return results;
   }
 
+  /**
+   * Checks the rows of single events. An absent event is normal if the base snapshot includes it. A faulty row, or a
+   * gap above the base snapshot, is reported.
+   */
   private async checkPointReads(logged: LoggedEntity, runs: readonly Run[]): Promise<Events | LogFault> {
     const events: Event[] = [];
     let found: FoundBaseSnapshot | undefined;
@@ -425,6 +438,8 @@ export class EntityLog {
   ): Promise<Events<ArrivedEvent> | LogFault> {
     const { entity, shard, present } = logged;
     const events: ArrivedEvent[] = [];
+    // To find gaps, collect the events that must exist: those that the state refers to (on the first page), and each
+    // predecessor.
     const named = page.before === undefined ? [...present.seen].map(([actor, seq]) => ({ actor, seq })) : [];
     const slices = new TimeSlices(this.context.clock);
     for (const row of await this.context.log.events.entityHistory(entity, shard, page, above)) {
@@ -551,6 +566,8 @@ export class EntityLog {
       if (!covers(row.present.seen, last) || row.present.events < snapshotEvents) wrong.push(row);
       else if (!covers(last, row.present.seen)) ahead.push({ ...row, last });
     }
+    // A row behind its log is always wrong. A row ahead of it can be right, because compaction may have deleted its
+    // last events.
     for await (const [row, found] of this.baseSnapshots(ahead)) {
       const known = found.kind === 'found' ? union(row.last, found.baseSnapshot.state.seen) : row.last;
       if (await this.namesForeignEvent(row, known)) wrong.push(row);
@@ -605,12 +622,15 @@ export class EntityLog {
     for (;;) {
       const ranges = rangesOf(subject, above, upTo, limit);
       const bytesMax = ranges.length * actorPageBytesMax;
+      // One event per actor is read whatever its size, so this loop ends.
       const { runs, complete } = await this.readUntil(ranges, limit === 1 ? Infinity : bytesMax);
       if (complete === runs.length) {
         const hasRoom = runs.every(({ rows }) => 2 * bytesOfRows(rows) < actorPageBytesMax);
         const limitMax = 2 * this.context.limits.checkpointEvents;
         return { runs, limit, nextLimit: hasRoom ? Math.min(2 * limit, limitMax) : limit };
       }
+      // A range that was cut short would look like the end of its actor's events. So read the whole page again with a
+      // lower limit.
       const rows = runs.reduce((count, run) => count + run.rows.length, 0);
       limit = Math.max(1, Math.min(limit, Math.floor(rows / runs.length)) >> 1);
     }
@@ -638,6 +658,7 @@ export class EntityLog {
       const size = { ...statementSize, bytesMax: Math.ceil(Math.min(statementSize.bytesMax, bytesLeft)) };
       const rows = await this.context.log.events.entityEventRows(open.map(restOf), size);
       for (const row of rows) open[row.range]?.rows.push(row);
+      // A full page may have ended within the range of its last row, so the next statement continues that range.
       complete += isFullPage(rows, size) ? (rows.at(-1)?.range ?? 0) : open.length;
       bytesLeft -= bytesOfRows(rows);
     }
@@ -657,6 +678,7 @@ export class EntityLog {
         const event = eventOfRow(this.context, row, range.shard);
         if (!event) return damagedEvent(range, row.dot, 'altered');
         const isApplied = row.dot.seq <= last.seq;
+        // An unapplied event may still wait for its predecessor. Only the last applied event has to precede it.
         const before = isApplied ? predecessorOf(event) : last;
         if (before.seq > reached) return damagedEvent(range, before, 'missing');
         if (isApplied && event.isUnreadable) return unreadable(range.entity, row.dot);
@@ -695,6 +717,8 @@ export class EntityLog {
   private async hasFault(subject: EntityInShard, { dot }: LogFault): Promise<boolean> {
     const { log, types } = this.context;
     const unapplied = await log.shards.unapplied({ entity: subject.entity, limit: unappliedRowsMax });
+    // No state refers to an unapplied event or to an internal record, such as a term start. Read those from their
+    // stream.
     if (dot && (!types.has(subject.entity.type) || unapplied.some((row) => sameDot(row.dot, dot))))
       return (await this.streamFrom(subject, dot, oneRow)).kind !== 'events';
     const logged = await this.withPresent(subject);

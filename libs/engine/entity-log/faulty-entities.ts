@@ -41,7 +41,12 @@ export class FaultyEntities {
     for (const key of this.faults.keys()) this.drop(key);
   }
 
-  /** @returns the fault */
+  /**
+   * Adds the entity to the status. If the list is full, the fault is not remembered, so `rejectWrongRow` and
+   * `onRepaired` do not apply to it.
+   *
+   * @returns the fault
+   */
   report({ entity, shard }: Subject, fault: LogFault): LogFault {
     const { telemetry } = this.context;
     const key = entityKey(entity);
@@ -75,6 +80,7 @@ export class FaultyEntities {
         this.onRepaired?.(faulty);
       }
     } catch (error) {
+      // If the database is down, the next check tries again.
       if (!isStorageError(error)) throw error;
     }
   }

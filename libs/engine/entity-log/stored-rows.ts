@@ -34,7 +34,8 @@ export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: num
   if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
   const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
   if (event?.shard !== shard || !sameDot(event.dot, row.dot)) return undefined;
-  // An earlier release may have stored an event that only this release can read.
+  // A release that cannot read the entity of an event stores it under `unreadableType`. This release may read the real
+  // entity, and that difference is no damage.
   return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
     ? event
     : undefined;
@@ -54,6 +55,7 @@ export function firstIntactEvents(
   for (const row of rows) {
     const event = eventOfRow(context, row, shard);
     if (event) events.push(event);
+    // Return the intact events first. The caller's next page begins with this row, and throws.
     else if (events.length > 0) break;
     else
       throw reportGap(

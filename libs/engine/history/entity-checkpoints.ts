@@ -108,6 +108,7 @@ export class EntityCheckpoints implements Checkpoints {
       try {
         await this.save(grown, upTo);
       } catch (error) {
+        // A checkpoint only saves time. The entity gets another chance when it has grown again.
         if (!isTransient(error)) throw error;
       }
     }
@@ -124,7 +125,8 @@ export class EntityCheckpoints implements Checkpoints {
     // The state is read after `upTo`, so it knows all attempts (retries in other regions) of the commands up to there.
     const present = await this.parts.entities.stateOf(entity);
     const type = typeNamed(entity.type, types);
-    // A type that was moved has eventual events, whatever it declares.
+    // A strong entity gets a checkpoint only if its history is too long for a verification to replay. A type that was
+    // moved between eventual and strong has eventual events, whatever it declares.
     const wasMoved = this.parts.ownedShards.stateOf(shard)?.strong.moves.has(entity.type) === true;
     if (type.consistency === 'strong' && !wasMoved && present.events <= limits.replayEventsMax) return;
     const replayed = this.parts.entityLog.replay(
@@ -134,6 +136,7 @@ export class EntityCheckpoints implements Checkpoints {
     );
     const result = await orFailed(telemetry, entity, replayed);
     if (result.kind !== 'replayed') return;
+    // A repair ran during the replay, so the result may come from damaged data. Schedule the entity again.
     if (repairs !== this.repairs) return this.grown(shard, entity, present);
     assert(this.runningRepairs === 0, 'no checkpoint is saved during a repair');
     const { events } = result.state;

@@ -40,6 +40,7 @@ export class MutationLogCleaner {
     try {
       await this.clean();
     } catch (error) {
+      // If the database is down, the next round deletes these records too.
       if (!isStorageError(error)) throw error;
     }
   }
@@ -57,6 +58,7 @@ export class MutationLogCleaner {
       horizonMillis,
       new Map(shards.map((shard) => [shard, peerTracker.stable(shard)])),
     );
+    // Another process of the region may have stored a later horizon.
     horizon.raise(await log.mutations.mutationHorizonMillis());
     if (dropped > 0)
       telemetry.log('debug', 'mutation records beyond the retention were dropped', { dropped });

@@ -16,7 +16,10 @@ export interface FieldOperation {
   readonly [argument: string]: Json;
 }
 
-/** The command fails unless the entity's `seen` equals one of these versions, the entity exists, or it does not exist. */
+/**
+ * The command fails unless the entity was not written since one of these versions, the entity exists, or it does not
+ * exist.
+ */
 export type Precondition = readonly VersionVector[] | 'exists' | 'absent';
 
 /** A change of one entity. */

@@ -15,7 +15,10 @@ import type { ConflictCount } from './stores/conflict-store.js';
 /** Places of open conflicts that the read of an entity names. The list of conflicts has the others. */
 export const placesPerReadMax = 100;
 
-/** Who decides the conflicts of a field: see `isLeftToUsers`. */
+/**
+ * Who decides a conflict. `rule`: the merge has chosen a winner. `user`: the field keeps all concurrent values, or an
+ * edit has brought a deleted entity back.
+ */
 export type ConflictDecision = 'user' | 'rule';
 
 /** A request for a page of conflicts. Only declared types and fields match. */
@@ -45,6 +48,7 @@ export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
   readonly changes: readonly Named<FieldChange>[];
   /** The id of the event by which the conflict refers to the command. */
   readonly dot: Dot;
+  /** Whether the merged value has the effect of this command. */
   readonly kept: boolean;
   readonly caller: string | undefined;
   readonly note: string | undefined;

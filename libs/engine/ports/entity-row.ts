@@ -22,7 +22,7 @@ export interface EntityRow {
   readonly value: string | null;
   /** The number of open conflicts per field key, as canonical JSON. Absent if there are none. */
   readonly conflicts?: string;
-  /** Present if no rule decides one of these conflicts. */
+  /** Present if a user has to decide one of these conflicts, because its merge policy chooses no winner. */
   readonly needsDecision?: true;
 }
 
@@ -79,7 +79,7 @@ export function entityRow(
 
 /** The stored state of an entity at one moment. */
 export interface FoundState {
-  /** The merge state, as canonical JSON; `undefined` if no event of the entity is applied. */
+  /** The merge state, as canonical JSON; `undefined` if the entity has no row. */
   readonly state: string | undefined;
   /** True if events of the entity are stored and not applied. */
   readonly hasUnapplied: boolean;

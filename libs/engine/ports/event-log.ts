@@ -50,7 +50,10 @@ export class CommitTimedOut extends LogUnavailable {
   override readonly name = 'CommitTimedOut';
 }
 
-/** The server has started, and its database may be missing commits (PROTOCOL §9). No entity is read from it until that is checked. */
+/**
+ * Postgres has started. A restore from a backup looks like any other start, so commits may be missing (PROTOCOL §9). No
+ * entity is read until the region has checked that.
+ */
 export class ServerUnchecked extends LogUnavailable {
   override readonly name = 'ServerUnchecked';
 

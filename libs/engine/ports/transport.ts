@@ -1,6 +1,8 @@
 import { kafkaPrefixOf } from '@atoll/core/lifecycle/deployment-name.js';
 
-/** A record for a cluster, with one event or several consecutive ones. The partition is the shard. */
+/**
+ * A record for the Kafka cluster of a region, with one event or several consecutive ones. The partition is the shard.
+ */
 export interface OutgoingRecord {
   readonly shard: number;
   /** The entity, or the shard if the record has several events. */
@@ -75,10 +77,11 @@ export interface Subscriber {
 
 export interface Subscription {
   /**
-   * Reads a partition from its first missing record on, see `ReadPosition`. The search is repeated if the cluster loses the
-   * position.
+   * Reads a partition from its first missing record on. The search is repeated if the cluster loses the position.
    *
    * @param origin the region of the topic
+   * @param overlapRecords records can be out of order, so one known record proves nothing. This many consecutive known
+   *   records show that no earlier one is missing
    */
   add(origin: string, shard: number, overlapRecords: number): void;
   /** Stops reading a partition. Records that are fetched already may still be delivered. */
@@ -89,8 +92,12 @@ export interface Subscription {
 }
 
 /**
- * Kafka, as the carrier of events between regions. It may lose recent records, deliver a record twice, and
- * reorder requests. The engine detects all three by sequence numbers.
+ * Kafka, as the carrier of events between regions. It may lose recent records, deliver a record twice, and reorder
+ * requests. The engine detects all three by sequence numbers.
+ *
+ * Each region has its own cluster, with one topic per region. A region writes its events to all clusters, and consumes
+ * only the local one. Kafka also outlives a restore of Postgres, so the `last…` methods can show that the database has
+ * lost commits.
  */
 export interface Transport {
   /**

@@ -1,6 +1,13 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 
-/** Why an entity is wrong in a region. docs/operating/runbooks/atoll-regions-differ.md explains each. */
+/**
+ * A verification compares the entities of all regions. These are the reasons why an entity can be wrong in one:
+ *
+ * - `log`: an event is missing or altered.
+ * - `row`: the stored entity is not the result of its events.
+ * - `order`: an event carries a wrong total, so the result depends on the order of the events.
+ * - `result`: regions compute different results from the same events.
+ */
 export const causes = ['log', 'row', 'order', 'result'] as const;
 export type Cause = (typeof causes)[number];
 
@@ -9,6 +16,7 @@ export interface VerificationRequest {
   readonly type?: string | undefined;
   /** The entity to verify, which requires `type`. Absent: all entities. */
   readonly id?: string | undefined;
+  /** Whether to also check the hashes of the events, and compute each entity again from them. */
   readonly isDeep: boolean;
   /** `next` of the step before. Absent: the first step. */
   readonly after?: string | undefined;
@@ -65,6 +73,7 @@ export interface RepairRequest {
 }
 
 export interface RepairResult {
+  /** `sound`: nothing needs a repair. `repairable`: a dry run has found something to repair. */
   readonly state: 'sound' | 'repairable' | 'repaired' | 'rejected';
   /** Events that were restored, or would be. */
   readonly events: number;

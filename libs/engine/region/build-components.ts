@@ -180,6 +180,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     reads,
     processRequests,
   });
+  // Components that were built earlier, such as expiry, write too. They got `ownCommands`, because the handler exists
+  // only now.
   ownCommands.handleWith((command, maxWaitMillis) =>
     writes.commandHandler.handle(command, { maxWaitMillis }, 'region'),
   );

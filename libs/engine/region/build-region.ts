@@ -46,6 +46,7 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     start: () => process.start(),
     stop: () => process.stop(),
   });
+  // Any response about databases can show that this region was removed, whichever component asked for it.
   requests.onResponse((region, response) => {
     if (response.kind === 'database') guard.noteResponse(region, response);
   });

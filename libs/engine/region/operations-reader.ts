@@ -93,8 +93,9 @@ export class OperationsReader {
   }
 
   /**
-   * Asks the other regions about removals and joins. It does not wait for regions that send no heartbeats, unless this
-   * process would not receive or use them.
+   * Asks the other regions about removals and joins. A region without heartbeats is probably down, and is skipped. But
+   * silence proves nothing if this process owns no shard, or is removing that region: it then does not receive or use
+   * the heartbeats.
    */
   private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
     const { peerTracker, requests, ownedShards } = this.parts;
@@ -112,6 +113,7 @@ export class OperationsReader {
     return new Map([...responses, ...(await askAboutDatabases(requests, further, requestMillisMax))]);
   }
 
+  /** Reads the current and the previous voters of strong types; `undefined` if no shard has had an election. */
   private async readStrong(): Promise<OperationFacts['strong']> {
     const { membershipAdmin, memberships } = this.parts;
     const strong = await membershipAdmin.show();
@@ -124,6 +126,7 @@ export class OperationsReader {
     const removed = [...(shards[0]?.actors.removed.keys() ?? [])].filter((one) =>
       isRemovalComplete(shards, one),
     );
+    // A region that has joined again can get new units, so its cached result ends.
     for (const region of this.withoutEscrow) if (!removed.includes(region)) this.withoutEscrow.delete(region);
     for (const region of removed)
       if (!this.withoutEscrow.has(region) && !(await this.parts.escrowAdmin.hasEscrow(region)))

@@ -44,6 +44,11 @@ export function createRegionProcess(
     for (const runnable of runnables.toReversed()) await runnable.stop();
   }
 
+  /**
+   * Reacts to a change of the database. A replaced database has a new actor, and components read the actor only once,
+   * so the process restarts. A restored one has lost commits. Any other start of Postgres could be a restore, so it is
+   * checked.
+   */
   function onDatabaseChange(change: DatabaseChange): void {
     if (!restart) return;
     if (change === 'replaced') restart();

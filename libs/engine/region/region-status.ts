@@ -84,6 +84,7 @@ export function combineStatus(
     ...own,
     servedShards,
     processes: processes ? processes.flatMap((process) => describeProcess(process, reports)) : null,
+    // Isolated means without a connection to the local Kafka. One such process is enough; `null` is unknown.
     isolated: isolated.includes(true) || (isolated.includes(null) ? null : false),
     clock: reports.find(({ clock }) => !clock.isTrusted)?.clock ?? own.clock,
     pending: total(reports.map(({ pending }) => pending)),

@@ -71,6 +71,8 @@ export class ShardSubscribers implements ShardListener {
     this.parts.relay.acquired();
     this.parts.bookkeeping.acquired();
     for (const entity of retryable(image.unapplied)) this.parts.workQueue.replay(shard, entity);
+    // The former owner watched the dependencies of these events only in its memory. Register them as if they were just
+    // committed.
     this.parts.dependencies.committed(state, image.unapplied);
     this.parts.leaders.acquired(state);
     this.parts.joining.acquired(state);
@@ -91,6 +93,7 @@ export class ShardSubscribers implements ShardListener {
     // An erasure also covers the quarantined events of its entity, so they can be applied now.
     for (const entity of erased) this.parts.workQueue.replay(state.shard, entity);
     this.parts.bookkeeping.committed(state.shard, changed);
+    // A write in another region may wait until this region stores its event.
     for (const ack of acksOf(state.shard, received))
       sendNotification(this.context, [regionOf(ack.actor)], { kind: 'ack', ...ack });
     this.context.progress.notify();
@@ -100,6 +103,7 @@ export class ShardSubscribers implements ShardListener {
   }
 
   lost(shard: number): void {
+    // If the process did not own the shard, no component has state for it.
     if (!this.parts.ownedShards.lost(shard)) return;
     this.parts.workQueue.lost(shard);
     this.parts.cache.lost(shard);

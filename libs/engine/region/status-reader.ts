@@ -142,7 +142,10 @@ export class StatusReader {
     };
   }
 
-  /** Whether the database fails for this process, while another process of the region has a valid lease. */
+  /**
+   * Whether the database fails for this process, while another process of the region has a valid lease. The fault is
+   * then in this process or its network, and not in Postgres.
+   */
   async hasLostDatabaseAlone(): Promise<boolean> {
     const { lifecycle, owners, processRequests } = this.parts;
     if (!owners.isDatabaseFailing || lifecycle.rejection) return false;
@@ -189,11 +192,18 @@ export class StatusReader {
     return [{ subject: 'escrow', severity: 'warning', problem, remedy }];
   }
 
+  /**
+   * Whether the components run. They wait for the first check of the database, but keep running during a later check.
+   */
   private get isReplicating(): boolean {
     const { state } = this.parts.lifecycle;
     return state.name === 'checking' ? state.isRunning : !this.parts.lifecycle.isStopped;
   }
 
+  /**
+   * Whether the process has no connection to its own Kafka; `null` if it does not need one now, or has only just
+   * started.
+   */
   private isIsolated(): boolean | null {
     const { clock, transport } = this.context;
     if (!this.isReplicating) return null;
@@ -216,6 +226,7 @@ export class StatusReader {
 
   private async ask(row: ProcessRow): Promise<AskedProcess> {
     const { processId, timing } = this.context;
+    // The caller adds the report of this process. A process whose lease has ended is probably dead, so it is not asked.
     if (row.id === processId || row.ageMillis >= timing.leaseMillis) return row;
     const response = await this.inTime(this.parts.processRequests.send(row.address, { kind: 'report' }));
     if (response instanceof Error) return { ...row, answer: response };
@@ -275,6 +286,7 @@ export class StatusReader {
     const counts = new Map([log.identity.region, ...peers.regions, 'none'].map((leader) => [leader, 0]));
     for (const shard of owned) {
       const state = ownedShards.stateOf(shard);
+      // A shard without strong types needs no leader, and must not count under `none`.
       if (!state || (!hasStrongType(this.context.userTypes) && state.strong.isUnused)) continue;
       const leader = leaders.activeLeaderOf(state) ?? 'none';
       counts.set(leader, (counts.get(leader) ?? 0) + 1);

@@ -111,12 +111,18 @@ function withoutOutdatedRemovals(facts: OperationFacts): OperationFacts {
   };
 }
 
+/**
+ * Describes the unfinished removal of a region. A removal has two stages. A region "has removed" the subject as soon as
+ * it has recorded the operator's command. The removal is complete in a shard when the region also has all surviving
+ * events of the subject.
+ */
 function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation | undefined {
   const { region, shards, responses } = facts;
   const removers = removersOf(subject, facts);
   const joining = joiningActorOf(subject, facts);
   const { isJoining = false, isStopped = false } = responses.get(subject) ?? {};
-  // The regions forget the removal when they accept the new database. A process without shards knows it only from its response.
+  // A removed region can return with a new database, which ends the removal. A process without shards gets no
+  // heartbeats, so it learns of the join only from the subject's response.
   const isReturning =
     joining === undefined ? isJoining && !isStopped : ![...removers.values()].flat().includes(joining);
   if (removers.size === 0 || isReturning) return undefined;
@@ -125,16 +131,19 @@ function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation 
   const isComplete = isRemovalComplete(shards, subject);
   const isDoneIn = (one: string): boolean => {
     if (one === region) return shards.every(({ actors }) => actors.removed.has(subject));
+    // A removal completes only after all remaining regions have begun it. So it is then done in a silent region too.
     return responses.has(one) ? removers.has(one) : isComplete;
   };
   const pendingIn = remaining.filter((one) => !isDoneIn(one));
   const isConfigured = allRegions(facts).includes(subject);
   if (isComplete && !isConfigured) return undefined;
+  // The removed region itself cannot see the further progress. The others report it.
   if (pendingIn.length === 0 && subject === region) return undefined;
   if (pendingIn.length === 0 && isComplete) return closingOf(subject, remaining, facts);
 
   const open = shards.filter(({ actors }) => actors.removed.get(subject)?.isComplete !== true);
-  // Once all regions have removed it, each of the others may have ended its streams.
+  // The way back is open only while no region has completed the removal. Once all have begun it, another region may
+  // have completed it already.
   const mayBeEnded = remaining.length > 1 && remaining.every((one) => removers.has(one));
   const mayReturn = isConfigured && open.length === shards.length && !mayBeEnded;
   return {
@@ -162,6 +171,7 @@ function closingOf(
   facts: OperationFacts,
 ): UnfinishedOperation {
   const voters = facts.strong?.membership.voters ?? [];
+  // One of two voters is no majority, so the other one has to be removed by force.
   const change = { kind: 'remove', region: subject, isStopped: voters.length === 2 } as const;
   return {
     operation: 'close-region',
@@ -188,6 +198,7 @@ function closingOf(
 function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | undefined {
   const { region, shards, responses } = facts;
   const actor = joiningActorOf(subject, facts);
+  // A database that was removed during its join belongs to that removal.
   if (actor === undefined || [...removersOf(subject, facts).values()].flat().includes(actor))
     return undefined;
   const others = allRegions(facts).filter((one) => one !== subject && !isRemovedByAll(one, facts));
@@ -245,6 +256,7 @@ function voterChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
     ({ promised, decided }) => !sameEpoch(promised, noEpoch) && decided.membership < latest.number,
   );
   const voters = [...new Set([...previous.voters, ...latest.voters])].sort();
+  // The voters change by one region at a time, so at most one role differs.
   const subject = voters.find((one) => roleOf(one, previous) !== roleOf(one, latest));
   if (open.length === 0 || subject === undefined) return [];
   const running = voters.filter((one) => !latest.stopped.includes(one) && !isRemovedByAll(one, facts));
@@ -268,17 +280,25 @@ function voterChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
   ];
 }
 
+/**
+ * A witness here is a voter that never leads. It is unrelated to the function `isWitness`, which is about intact
+ * databases.
+ */
 function roleOf(region: string, { voters, witnesses }: Membership): 'none' | 'witness' | 'replica' {
   if (!voters.includes(region)) return 'none';
   return witnesses.includes(region) ? 'witness' : 'replica';
 }
 
-/** Describes a move between eventual and strong that has not ended in all shards. */
+/**
+ * Describes a move between eventual and strong that has not ended in all shards. A shard is `closing` while it moves to
+ * strong, and `closed` lists the regions that have stopped their eventual writes. Its mode is `unknown` if its owner
+ * did not respond.
+ */
 function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedOperation | undefined {
   const known = shards.filter(({ mode }) => mode !== 'unknown');
   const closing = known.filter(({ mode }) => mode === 'closing');
   if (closing.length === 0 && new Set(known.map(({ mode }) => mode)).size <= 1) return undefined;
-  // The latest move has ended a phase in the shards that it has reached.
+  // Each move raises the shard's `phase`. So the shard with the highest phase shows the direction of the latest move.
   const latest = known.reduce((a, b) => (b.phase > a.phase ? b : a));
   const to = closing.length > 0 || latest.mode === 'strong' ? 'strong' : 'eventual';
   const regions = allRegions(facts);

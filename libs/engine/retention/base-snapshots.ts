@@ -98,7 +98,8 @@ export class BaseSnapshots {
       const rows = await this.context.log.entities.states(entities, bytesAtOnce);
       const requests: HistoryRequest[] = [];
       const subjects = entities.slice(0, rows.length).map((entity) => ({ entity, shard: state.shard }));
-      // An older row would hide attempts from the base snapshot.
+      // The row lists the attempts of retried commands. An outdated row could let the base snapshot separate them, so
+      // compare it with the log first.
       for (const logged of await entityLog.checkedStates(subjects)) {
         if (logged.kind !== 'logged') obstacle ??= obstacleOf(logged);
         // An entity has no state if all its events were discarded.
@@ -154,10 +155,13 @@ export class BaseSnapshots {
     if (scanned.kind === 'compacted') return 'kept';
     if (scanned.kind !== 'scanned') return obstacleOf(scanned);
     const moved = { ...before, state: after };
+    // No conflict keeps an erased event. So conflicts matter only if the base snapshot also has events that are not
+    // erased.
     const change = await this.changeFor(logged, { before, after: moved }, !covers(erased.events, after.seen));
     if ('cause' in change) return change;
     await this.store(state, type, [change]);
-    // Of each actor, one erasure stays.
+    // `store` does not say whether it took effect, so look at what is left. Only erasures may remain: the last of each
+    // actor stays.
     for await (const left of entityLog.inspect(logged, emptyVector, last))
       if (left.some(({ event }) => event?.erasure === undefined)) return 'kept';
     return 'deleted';

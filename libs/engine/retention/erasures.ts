@@ -30,6 +30,7 @@ export class Erasures {
    */
   async completeDue(state: ShardState): Promise<Obstacle | undefined> {
     const { shard } = state;
+    // An erasure also covers concurrent writes, which can be one watermark younger. They must be old enough too.
     const target = await this.parts.watermarks.earlierTarget(shard, historyDaysMin);
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
@@ -72,8 +73,10 @@ export class Erasures {
     // Another process of this region has applied the erasure, and this process has not read its type from the catalog yet.
     if (!type) return undefined;
     const result = await this.parts.baseSnapshots.deleteErased(state, type, entity, watermark);
+    // A takeover or another compaction came first. The erasure stays open for a later round.
     if (result === 'kept') return undefined;
     if (result !== 'deleted') return result;
+    // Discarded events were never applied, but contain the entity's data too.
     await log.compaction.deleteDiscarded(ownerOf(state), entity, watermark);
     await log.erasures.completeErasure(ownerOf(state), dot);
     return undefined;

@@ -110,8 +110,10 @@ export class Expiry {
     old: VersionVector | undefined,
   ): Promise<boolean> {
     const { entity, shard } = row;
+    // The list has the entities of all shards, also of those that are not part of this scan.
     if (!old) return true;
     try {
+      // Events of Atoll's own bookkeeping, such as a transfer of escrow, do not keep an entity alive.
       const written = writtenVersion(decodeStoredState(entity, row.state));
       if (!covers(old, written)) return true;
       const regions = this.freshRegions(shard);
@@ -131,6 +133,7 @@ export class Expiry {
       return true;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
+      // A permanent error ends the attempt. For example, `ifMatch` fails if a client has just written the entity.
       return !error.retryable;
     }
   }

@@ -36,6 +36,7 @@ export class RestartRecords {
   attend(state: ShardState): void {
     const { clock, timing } = this.context;
     if (!mayHaveLostEvents(state)) return void this.sinceMillis.delete(state);
+    // A region that sends no heartbeats may not have read the lost event from its Kafka yet.
     if (this.parts.peerTracker.awayRegion(state) !== undefined) return;
     const nowMillis = clock.monotonicMillis();
     const sinceMillis = this.sinceMillis.get(state) ?? nowMillis;
@@ -54,6 +55,7 @@ export class RestartRecords {
         () => [],
       );
     } catch (error) {
+      // The shard still needs its record, so a later round begins the wait again.
       if (!isTransient(error)) throw error;
     }
   }

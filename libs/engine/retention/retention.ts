@@ -100,9 +100,11 @@ export class Retention {
     const types = [...userTypes.values()].filter(({ historyDays }) => historyDays !== undefined);
     const holds: Hold[] = [];
     const late = await watermarks.advance(state);
+    // A late watermark is a hold only if the shard has something to delete.
     if (late && (types.length > 0 || (await erasures.hasOpen(state))))
       holds.push(...this.holdsOf(state, late));
     const obstacle = await erasures.completeDue(state);
+    // The number of held events is unknown. 1 keeps the metric above zero.
     if (obstacle) holds.push({ ...obstacle, events: 1 });
     if (types.length === 0) return holds;
     const progress = await log.retention.retentionProgress(state.shard);
@@ -130,6 +132,7 @@ export class Retention {
     const { log } = this.context;
     const { ownedShards, baseSnapshots } = this.parts;
     if (covers(passed, target.upTo)) return undefined;
+    // Discarded events were never applied, so no base snapshot has to replace them.
     await log.compaction.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
     // A busy entity has events in each step, and its base snapshot reaches the target in the first.
@@ -137,6 +140,7 @@ export class Retention {
     for (const [actor, last] of target.upTo) {
       while (seqOf(passed, actor) < last) {
         steps += 1;
+        // The next round continues at the saved position. Another `ShardState` means that the shard was lost meanwhile.
         if (steps > stepsMax || this.rounds.isStopping || ownedShards.stateOf(state.shard) !== state)
           return undefined;
         const from = seqOf(passed, actor) + 1;

@@ -60,8 +60,10 @@ export class Watermarks {
     // A watermark of a clock that was ahead must not stop the following ones.
     if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
     if (!covers(this.peerTracker.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
-    // The new watermark must have all events that are concurrent with the newest.
+    // The new watermark must have all events that are concurrent with the newest. After a start of Postgres in any
+    // region, such an event may have been lost there and still arrive from Kafka, until that region writes again.
     if (newest && this.peerTracker.awaitsRestartRecord(state.shard)) return newest;
+    // Watermarks are kept for the longest history, and one more for `earlierTarget`.
     const days = Math.max(
       historyDaysMin,
       ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),

@@ -47,6 +47,7 @@ const cachedBytesMin = 4_096;
  */
 export function memoryOf(value: unknown, sizes?: WeakMap<object, number>): number {
   if (typeof value === 'string') return memoryOfText(value);
+  // V8 stores a 32-bit integer in place of the pointer, which its container has counted.
   if (typeof value === 'number') return (value | 0) === value ? 0 : boxedNumberBytes;
   if (typeof value === 'bigint') return boxedNumberBytes + wordBytes;
   if (typeof value !== 'object' || value === null) return 0;
@@ -84,6 +85,7 @@ function memoryOfObject(
   let count = 0;
   for (const name in object) {
     count += 1;
+    // A guess: names such as `item17` or a UUID are data, which objects do not share.
     const isData = count > fastPropertiesMax || name.length > sharedNameLengthMax || endsWithDigit(name);
     bytes += memoryOf(object[name], sizes) + (isData ? dataPropertyBytes + memoryOfText(name) : wordBytes);
   }

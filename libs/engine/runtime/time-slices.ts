@@ -34,6 +34,7 @@ export class TimeSlices {
     if (waiting)
       return new Promise((resolve, reject) => {
         const resume = (): void => {
+          // Earlier work in the queue has already used up the new slice.
           if (this.waiting) return void this.waiting.push(resume);
           try {
             resolve(this.run(work));

@@ -45,6 +45,8 @@ export class CatalogCache implements ProcessCatalog {
   ) {
     this.userTypes = new Map(declared);
     this.types = new Map([...declared, [membershipType.name, membershipType]]);
+    // The internal type that stores the voters is built in. It counts as written, so no batch adds it to the database's
+    // catalog.
     const membership = withDeclared(undefined, membershipType);
     this.entries.set(membershipType.name, { ...membership, written: membership.declared });
     this.refreshes = new Interval(ports.clock, refreshMillis, () =>
@@ -65,12 +67,17 @@ export class CatalogCache implements ProcessCatalog {
     this.ports.telemetry.report('catalog', []);
   }
 
+  /**
+   * Stores that events use a type or field keys, and loads the result. A batch needs that before it accepts those
+   * events.
+   */
   async addWritten(write: CatalogWrite): Promise<void> {
     const before = this.entries.get(write.type);
     await this.ports.log.catalog.addWritten(write);
     await this.refresh();
     if (this.entries.get(write.type) !== before) return;
-    // A database that was restored has lower versions again. The batch would ask for the same write for ever.
+    // The refresh did not return the write. After a restore, the database has versions below `this.version`. Read all
+    // rows, or the batch would ask for the same write for ever.
     this.version = 0;
     await this.refresh();
   }
@@ -83,6 +90,7 @@ export class CatalogCache implements ProcessCatalog {
       this.version = Math.max(this.version, version);
       this.entries.set(entry.type, entry);
       const declared = this.declared.get(entry.type);
+      // Only another release declares the type, and it has no events. Its options can still change.
       if (!declared && !entry.written) continue;
       const type = withCatalog(declared, entry);
       this.userTypes.set(type.name, type);
@@ -93,6 +101,10 @@ export class CatalogCache implements ProcessCatalog {
   }
 }
 
+/**
+ * Warns of fields that two releases declare with different policies. Each policy has its own key, and thus its own
+ * data.
+ */
 function warningsOf(type: EntityType): readonly DeploymentProblem[] {
   return findHiddenWrites(type).map(({ field, declared, written }) => ({
     subject: 'schema',

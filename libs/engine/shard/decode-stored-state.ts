@@ -56,9 +56,11 @@ type StoredValueReader = (
 export function storedValueReader(type: EntityType, select?: readonly string[]): StoredValueReader {
   // Responses have their keys in this order.
   const fields = declaredFields(type, select).toSorted((a, b) => (a.name < b.name ? -1 : 1));
-  // Units differ by region.
+  // The value of a bounded counter includes the units that this region may spend, and only the state has those.
   if (fields.some(({ policy }) => isBoundedCounter(policy))) return () => undefined;
   return (row) => {
+    // A read also lists the conflicts that a user has to decide, which needs the state. `null`: the entity does not
+    // exist.
     if (row.needsDecision || row.value === null) return undefined;
     try {
       const stored = storedObject(parseJson(row.value) as Json);

@@ -82,7 +82,8 @@ export class EntityLookups {
     try {
       const found = await this.states(lookups.map(({ entity }) => entity));
       for (const [at, one] of found.entries()) lookups[at]?.resolve(one);
-      // Behind the others, so that many long states do not hold them up.
+      // The result may have ended at `bytesMax`. The rest goes to the end of the queue, so large states do not delay
+      // other lookups.
       this.pending.push(...lookups.slice(found.length));
     } catch (error) {
       if (error instanceof ReadRejected && lookups.length > 1) this.single.push(...lookups);
@@ -96,6 +97,10 @@ export class EntityLookups {
   }
 }
 
+/**
+ * `ReadRejected` only tells this class to split a statement. For callers, it is a failure of the database like any
+ * other.
+ */
 function asUnavailable(error: unknown): unknown {
   return error instanceof ReadRejected ? new LogUnavailable(error.message, { cause: error }) : error;
 }

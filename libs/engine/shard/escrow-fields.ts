@@ -44,7 +44,11 @@ export function isAmong(keys: readonly FieldKey[], type: EntityType | undefined,
   return fieldKey !== undefined && keys.includes(fieldKey);
 }
 
-/** The escrow of a region, summed over all counters of the entity. `undefined` if it has none. */
+/**
+ * The escrow of a region, summed over all counters of the entity. `undefined` if it has none. `spend` is how much the
+ * region may subtract, and `increment` how much it may add below an upper bound. `actor` is one of its databases that
+ * the counters refer to.
+ */
 export function escrowOfRegion(
   type: EntityType,
   state: EntityState,

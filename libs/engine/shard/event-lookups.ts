@@ -46,6 +46,7 @@ export class EventLookups {
     this.waiting.set(key, lookups);
     try {
       while (lookups.length > 0) {
+        // `find` appends to `lookups` while a statement runs. Each round answers at least the oldest lookup.
         const { from, to } = firstRun(lookups);
         const found = await log.events.eventRows({
           shard,

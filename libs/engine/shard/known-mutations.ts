@@ -57,6 +57,7 @@ export class KnownMutations {
   /** Remembers an id. Call it for every record that is written in the shard. */
   add(id: string): void {
     const origin = originOf(id);
+    // A key that the client chose freely has no time or region. It is always looked up, so it need not be remembered.
     if (!origin) return;
     const { ids, newest } = this.young;
     ids.add(numberOf(id));
@@ -128,6 +129,7 @@ class NumberTable {
 const digits = 7;
 
 function numberOf(id: string): number {
+  // Add 1, because 0 marks a free place in the table.
   return Number.parseInt(id.slice(-digits), 16) + 1;
 }
 

@@ -61,6 +61,7 @@ export class LargeEntities {
         lastMillis: clock.monotonicMillis(),
       });
     } else if (before) this.entries.delete(key);
+    // A refresh sorts all entries. So a write causes one only if the map is full, or a warning begins or ends.
     if (this.entries.size > entriesMax || this.isNearLimit(bytes) !== this.isNearLimit(before?.bytes ?? 0))
       this.refresh();
   }
@@ -106,6 +107,10 @@ export class LargeEntities {
     return bytes >= warningShare * this.context.limits.entityBytesMax;
   }
 
+  /**
+   * The rate now. Each batch adds 1 and the sum decays over a minute, so under steady load it equals the batches per
+   * minute.
+   */
   private rateOf({ batchesPerMinute, lastMillis }: Entry): number {
     return batchesPerMinute * Math.exp((lastMillis - this.context.clock.monotonicMillis()) / 60_000);
   }

@@ -23,6 +23,7 @@ export interface PreparedCommand extends Omit<Command, 'also'> {
   readonly digest: string;
   /** True if the mutation id was created for this attempt. It cannot have a record yet, so the lookup is skipped. */
   readonly isFirstTry: boolean;
+  /** The type and id of the entity as one string, for maps. */
   readonly key: string;
   /** Whether the client knows the values that the command replaces. */
   readonly hasObserved: boolean;
@@ -80,6 +81,7 @@ export function prepareCommand(
   const prepared = prepare(command, shared, memoryOfCommand(command, preparation));
   const { also, session } = command;
   if (session !== undefined) prepared.session = session;
+  // The further parts count 0 bytes, because the first part has the size of the whole command.
   if (also && also.length > 0) prepared.also = also.map((part) => prepare(part, shared, 0));
   return prepared;
 }

@@ -101,9 +101,9 @@ export interface ShardState {
 export interface ShardStateOptions {
   /** The end of the lease. By default it is over, and another process may own the shard. */
   readonly leaseUntilMillis?: number;
-  /** The shard's term start events. */
+  /** The events with which the shard's leaders began their terms (Raft). */
   readonly termStarts?: readonly Event[];
-  /** The shard's records of type moves. */
+  /** The events that record the moves of types between eventual and strong. */
   readonly moves?: readonly Event[];
   readonly mutations?: KnownMutations;
 }
@@ -205,8 +205,9 @@ export function settledVector(shard: ShardState): VersionVector {
 }
 
 /**
- * Whether this region may revoke the escrow of another region (ADR 0012). It needs all events of each removed region: the holder has
- * spent units, and another removed region may have revoked them already.
+ * Whether this region may revoke the escrow of another region (ADR 0012). It needs all events of each removed region:
+ * the holder has spent units, and another removed region may have revoked them already. Escrow is a region's share of a
+ * bounded counter. Only the first remaining region by name may take it, or two regions could take the same units.
  */
 export function mayRevoke(
   { actors, cursors }: Pick<ShardState, 'actors' | 'cursors'>,
@@ -224,8 +225,10 @@ export function mayRevoke(
   );
 }
 
+/** The stored vector, with each stream cut before the unapplied event that `firstOf` selects. */
 function storedBelow(shard: ShardState, firstOf: (unapplied: UnappliedSeqs) => number): VersionVector {
   const { cursors, unapplied } = shard;
+  // The count includes undecided events. So only quarantined events remain, and they end neither vector.
   if (unapplied.pending === 0) return storedVector(shard);
   const vector = new Map<Actor, number>();
   for (const [actor, { stored }] of cursors) {
@@ -256,6 +259,7 @@ export function checkStrongRead(
 ): OperatingError | undefined {
   const { name } = type;
   const { kind, isClosing, requiredVector } = modeOf(state.strong.moves, type);
+  // Closing is the middle of a move to strong: some regions may still accept eventual writes.
   if (isClosing) return new OperatingError('type_moving', `${name} is being moved to strong`);
   if (kind === 'eventual')
     return new OperatingError(

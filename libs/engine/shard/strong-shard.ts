@@ -54,7 +54,10 @@ export interface UndecidedEvent {
    * from the log.
    */
   readonly epoch?: string;
-  /** The last event of its group, if that is another event: it decides for the whole group. */
+  /**
+   * The last event of its atomic change, if that is another event. All events of the change get the status of the last
+   * one.
+   */
   readonly last?: Dot;
   /** The event itself. It is absent if memory was short (INV-15). It is read from the log again when it is decided. */
   readonly event?: Event;
@@ -138,6 +141,8 @@ export class StrongShard {
     for (const event of events) {
       const record = readTypeRecord(event);
       const strong = strongEventOf(event);
+      // A record that a leader wrote counts only if it was decided. A record without an epoch is an eventual event, and
+      // needs no majority.
       const isValid = strong
         ? !this.rows.has(dotKey(event.dot)) && wasDecided(this.consensus.termStarts, strong)
         : event.epoch === undefined;
@@ -188,9 +193,10 @@ export class StrongShard {
   }
 
   /**
-   * Notes an epoch that another region reports.
+   * Notes an epoch that another region reports. Epochs have a maximum, and one faulty message near it would prevent
+   * further elections. So a message advances the epoch only by a limited step.
    *
-   * @returns `false` if that is too far ahead to be believed at once
+   * @returns `false` if the epoch is further ahead than that step
    */
   observeEpoch(epoch: Epoch): boolean {
     const { highestEpoch } = this;
@@ -217,6 +223,7 @@ export class StrongShard {
   /** The status of any strong event of this epoch. */
   statusIn(dot: Dot, epoch: string | undefined): LogStatus {
     const parsed = parseEpoch(epoch ?? '');
+    // No leader has such an epoch, so the event can never be decided.
     if (!parsed || parsed === noEpoch) return 'discarded';
     return statusOf(this.consensus.termStarts, this.decided, { epoch: parsed, ...dot });
   }
@@ -227,7 +234,10 @@ export class StrongShard {
     if (this.discarded.size > discardedMax && oldest !== undefined) this.discarded.delete(oldest);
   }
 
-  /** The status of an event that this region has stored. */
+  /**
+   * The status of a strong event that this region has stored. Use it only for recent events: one that has left both
+   * `rows` and the bounded set `discarded` counts as decided.
+   */
   statusOf(dot: Dot): LogStatus {
     const key = dotKey(dot);
     if (this.discarded.has(key)) return 'discarded';

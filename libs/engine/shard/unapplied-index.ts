@@ -45,6 +45,7 @@ export class UnappliedIndex {
   private pendingCount = 0;
   private rowsBytes = 0;
 
+  /** Adds the row of an event, or replaces it if the event now waits for something else. */
   add(row: UnappliedRow): void {
     const key = entityKey(row.entity);
     const rows = this.byEntity.get(key) ?? new Map<string, UnappliedRow>();
@@ -146,7 +147,10 @@ export class UnappliedIndex {
     return this.dependents.between(shard, above, upTo);
   }
 
-  /** Whether `takeCovered` will return the event's entity once its dependency is covered. */
+  /**
+   * False for an event that `takeCovered` has taken, until its row is added again. An event that waits for something
+   * other than a dependency needs no watching, and gives true.
+   */
   isWatched(row: UnappliedRow): boolean {
     return !isWaitingFor(row, 'dependency') || this.dependents.has(row);
   }

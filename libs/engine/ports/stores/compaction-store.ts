@@ -14,9 +14,9 @@ export interface BaseSnapshotChange {
   readonly eventsBefore: number;
   /** The events in the base snapshot. */
   readonly upTo: VersionVector;
-  /** The events within `upTo` that stay in the log. */
+  /** The events within `upTo` that stay in the log, such as the competing writes of an open conflict. */
   readonly kept: readonly Dot[];
-  /** See `BaseSnapshot`. */
+  /** The latest timestamp among the events in the base snapshot. The entity's history reaches back to it. */
   readonly untilMillis: number;
 }
 

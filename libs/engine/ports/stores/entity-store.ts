@@ -27,7 +27,7 @@ export interface BatchRead {
 export interface LoggedVersion {
   /** The last applied event of each actor that is still stored. */
   readonly last: VersionVector;
-  /** Number of events in the base snapshot. */
+  /** The number of events in the base snapshot, the saved state that has replaced the entity's oldest events. */
   readonly snapshotEvents: number;
 }
 
@@ -76,6 +76,9 @@ export interface EntityStore {
     bytesMax?: number,
   ): Promise<readonly StateRow[]>;
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
-  /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
+  /**
+   * Replaces the entity's checkpoint, unless that has more events. It also does nothing after a start of Postgres,
+   * until the region has checked that no commits were lost.
+   */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
 }

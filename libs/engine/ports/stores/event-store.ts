@@ -52,7 +52,10 @@ export interface EventRow {
 }
 
 export interface StreamRow extends EventRow {
-  /** True if the event records conflicts in `met`. The index of past conflicts uses this column. */
+  /**
+   * True if the event has ended conflicts, which it lists in its property `met`. The index of past conflicts uses this
+   * column.
+   */
   readonly hasMet: boolean;
 }
 

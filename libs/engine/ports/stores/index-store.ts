@@ -22,9 +22,12 @@ export interface IndexPosition {
 export const sortKeyBytesMax = 300;
 
 /**
- * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, strings by their first `sortedTextBytesMax`
- * bytes, and then arrays and objects, which are all equal. Equal keys are ordered by the bytes of the id. `desc` reverses all of it.
- * Keys and bounds have the form of `comparedKey`.
+ * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, strings by their first
+ * `sortedTextBytesMax` bytes, and then arrays and objects, which are all equal. Equal keys are ordered by the bytes of
+ * the id. `desc` reverses all of it. Keys and bounds have the form of `comparedKey`.
+ *
+ * `by` and `orderBy` are parts of the index's definition: the fields that a query compares for equality, and the field
+ * that sorts.
  */
 export interface IndexQuery {
   readonly index: IndexDefinition;
@@ -68,8 +71,9 @@ export interface IndexPage {
   /** The count for each key of `in`, in that order; `undefined` without `in` or `countMax`. */
   readonly counts: readonly number[] | undefined;
   /**
-   * Per shard and actor, the highest stored sequence number that is not unapplied. It is above the cursor `applied` if an earlier
-   * event waits. Streams and shards without such an event are absent.
+   * Per shard and actor, the highest stored sequence number that is not unapplied. It is above the cursor `applied` if
+   * an earlier event waits. Streams and shards without such an event are absent. The page can show these events, so the
+   * reader's session has to include them.
    */
   readonly lastApplied: SessionCursors;
 }

@@ -29,7 +29,11 @@ export interface OutboxHead {
   readonly ageMillis: number;
 }
 
-/** The records that Kafka has not acknowledged (PROTOCOL §19). Commits and repairs add them, and erasures delete them too. */
+/**
+ * The transactional outbox: records for the Kafka topics that users consume (PROTOCOL §19). A commit or a repair adds
+ * them in its own transaction, so a crash loses none. They stay until Kafka has acknowledged them, or their entity is
+ * erased.
+ */
 export interface OutboxStore {
   /**
    * The next records of a type, ordered by shard and sequence number.

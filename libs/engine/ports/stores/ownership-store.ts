@@ -15,7 +15,8 @@ export interface Fence {
 
 /**
  * A claim to own a shard. A write that carries it has no effect if the shard has another owner. Retention, compaction
- * and erasures also write nothing while a start of the database server is not checked.
+ * and erasures also write nothing while a start of the database server is not checked. Any start could be a restore
+ * from a backup, so the region first checks that no commits were lost.
  */
 export interface OwnedShard {
   readonly shard: number;
@@ -32,6 +33,7 @@ export interface ShardOwner {
   /** See `Fence`. */
   readonly batch: number;
   readonly leaseRemainingMillis: number;
+  /** Which databases of the regions have joined the shard, were replaced or were removed. */
   readonly actors: ShardActors;
 }
 
@@ -40,6 +42,7 @@ export interface ProcessRow {
   readonly address: string;
   /** See `RegionProcessConfig`. */
   readonly clientAddress?: string | undefined;
+  /** The time since the process last renewed its lease. */
   readonly ageMillis: number;
 }
 

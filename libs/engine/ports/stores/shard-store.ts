@@ -32,7 +32,7 @@ export interface RegionCursorRow extends CursorRow {
   readonly causal: number;
 }
 
-/** An event is unapplied for this reason until it is decided or discarded. */
+/** The `reason` of a strong event until it is known whether a majority stores it. */
 export const undecidedReason = 'undecided';
 
 /** An event that is stored but not applied. `pending-rows.ts` writes and reads why a pending one waits. */
@@ -57,7 +57,7 @@ export interface DiscardedRow {
 /** Everything that one batch writes to one shard. It commits completely or not at all (INV-1). */
 export interface ShardCommit {
   readonly shard: number;
-  /** The fence that the shard must have before the commit. */
+  /** The owner epoch and batch number that the shard must have before the commit. They differ after a takeover. */
   readonly fence: Fence;
   /** The value of `Fence.lastSeq` after the commit. `Fence.batch` grows by 1. */
   readonly lastSeq: number;
@@ -66,18 +66,23 @@ export interface ShardCommit {
   readonly events: readonly StoredEvent[];
   readonly entities: readonly WrittenRow[];
   readonly cursors: readonly CursorRow[];
+  /** The records by which a retry of a command is recognized, one per event, except for those in `receivedKeys`. */
   readonly mutations: readonly NewMutationRow[];
   /**
-   * Records of received events with a plain idempotency key. Their region may have accepted the key before, so records that differ
-   * only in `createdMillis` both stay: a database that joins may still receive another attempt of the earlier use. Any other replaces
-   * the record with the same id, caller, group index and actor.
+   * The mutation records of received events whose id is a plain idempotency key: a string that the client chose, such
+   * as `order-17`. Such a key has no creation time, so its region accepts it again after its record has expired. This
+   * region may then still have the record of the earlier use.
+   *
+   * If the two records differ only in `createdMillis`, both stay: a database that joins may still receive another
+   * attempt of the earlier use. Otherwise the new record replaces the one with the same id, caller, actor and
+   * `groupIndex` (the position of the event in its atomic change).
    */
   readonly receivedKeys: readonly MutationRow[];
   /** Events that are stored with this batch and not applied, or whose state has changed. */
   readonly unapplied: readonly UnappliedRow[];
   /** Events that were unapplied until this batch. */
   readonly newlyApplied: readonly Dot[];
-  /** The epoch that this region promises from now on. Absent: unchanged. */
+  /** The new Raft term of this region, which rejects leaders of earlier terms from now on. Absent: unchanged. */
   readonly promised?: string;
   readonly discarded: readonly DiscardedRow[];
   /** Records of commands whose events were discarded; the commands may be executed again. */
@@ -96,10 +101,15 @@ export interface ShardImage {
   readonly hybridFloorMillis: number;
   readonly cursors: readonly CursorRow[];
   readonly unapplied: readonly UnappliedRow[];
-  /** The sequence number up to which this region's events are known to be published, by the region of the cluster. */
+  /**
+   * Each region has a Kafka cluster. By region, the sequence number up to which that cluster has this region's events.
+   */
   readonly publishedOffsets: ReadonlyMap<string, number>;
   readonly actors: ShardActors;
-  /** `Fence.lastSeq` when the last start of the database server was confirmed. Absent if the server has not started since the actor began. */
+  /**
+   * `Fence.lastSeq` when the last start of Postgres was checked. Any start could be a restore from a backup, so events
+   * after this number may have existed and been lost. Absent if Postgres has not started since the actor began.
+   */
   readonly restartSeq?: number | undefined;
 }
 
@@ -119,9 +129,11 @@ export interface ShardStore {
     isAllOrNone?: boolean,
   ): Promise<{ readonly fenced: readonly number[] }>;
   /**
-   * Committed cursors of all shards.
+   * Committed cursors of all shards. After a start of Postgres they may be too low, because it may have been restored
+   * from a backup.
    *
-   * @param isOnlyChecked throws `ServerUnchecked` too. For a caller that promises that the region has no later events
+   * @param isOnlyChecked throws `ServerUnchecked` until the region has ruled that out. For a caller that promises that
+   *   the region has no later events
    */
   cursors(isOnlyChecked?: boolean): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>>;
   unapplied(query: {
@@ -146,8 +158,8 @@ export interface ShardStore {
     readonly limit: number;
   }): Promise<readonly (DiscardedRow & { readonly shard: number })[]>;
   /**
-   * Saves how far each cluster has this region's events. An offset that is too low only causes events to be published
-   * twice.
+   * Saves how far the Kafka cluster of each region has this region's events. An offset that is too low only causes
+   * events to be published twice.
    */
   savePublishedOffsets(
     marks: readonly { readonly shard: number; readonly cluster: string; readonly seq: number }[],
