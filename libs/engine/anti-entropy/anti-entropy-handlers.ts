@@ -30,6 +30,8 @@ export function antiEntropyHandlers(
       const limit = Math.min(range.limit, limits.fetchEventsMax);
       const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
       const events = await log.events.rangeBytes({ ...range, limit, bytesMax });
+      // The caller accepts only events that end with a proof: a signature of the region that created them. If the range
+      // has none, the loop reads further.
       let proven = proofs.withProof(range.actor, events);
       // A caller on a slow link asks for few bytes. The search for a proof reaches as far as for any other caller.
       for (let bytes = bytesMax; proven.events.length === 0 && events.length > 0;) {

@@ -153,6 +153,7 @@ export class AntiEntropy {
     const { clock, peers, timing } = this.context;
     const now = clock.monotonicMillis();
     const wait = this.waitsForOthers.get(shard);
+    // A waiting request calls this repeatedly. Calls in close succession count as one wait.
     const beganMillis = wait && now - wait.lastMillis < timing.gapFetchDelayMillis ? wait.beganMillis : now;
     const isOverdue = now - beganMillis >= timing.gapFetchDelayMillis;
     this.waitsForOthers.set(shard, { beganMillis: isOverdue ? now : beganMillis, lastMillis: now });
@@ -206,10 +207,14 @@ export class AntiEntropy {
     this.parts.missing.request(shard);
   }
 
-  /** How far this region and another region are behind each other in the shards of this process, in events. */
+  /**
+   * How far this region and another region are behind each other in the shards of this process, in events.
+   *
+   * A number is `null` if a shard has no report of the region. `behindHere` is also `null` if a report is old.
+   */
   linkProgress(region: string): Pick<LinkStatus, 'lastHeartbeatMillisAgo' | 'behindHere' | 'behindThere'> {
     const { missing, peerTracker, ownedShards } = this.parts;
-    // Not what the receiver has: events that wait for a commit are lost with the process.
+    // Count from the committed cursors. The receiver is further, but its queued events are lost if the process ends.
     const committed = (shard: number, actor: Actor): number =>
       ownedShards.stateOf(shard)?.cursors.get(actor)?.stored ?? 0;
     const stored = peerTracker.ownEventsStoredIn(region)?.stored;
@@ -312,6 +317,7 @@ export class AntiEntropy {
     this.parts.peerTracker.noteCursors(heartbeat, report);
     if (heartbeat.number !== requestedNumber) this.parts.peerTracker.report(state, heartbeat, report);
     const ownActor = this.context.identity.actor;
+    // If the region stores more of our events than this database does, this database has lost commits.
     this.parts.lostCommits.reported(heartbeat.region, state, seqOf(report.stored, ownActor));
   }
 
@@ -338,7 +344,8 @@ export class AntiEntropy {
         nowMillis: clock.monotonicMillis(),
         requested,
         delayMillis: (range, nextSeq) => {
-          // The response is dropped, and counted for the alert.
+          // The receiver drops the events of a paused stream (too many unapplied events, or an incompatible version).
+          // Fetch rarely but do not stop, because an alert counts the dropped responses.
           if (this.parts.receiver.isPaused(range.shard, range.actor)) return timing.gapFetchDelayMillisMax;
           if (isolated || requested.has(range.shard)) return 0;
           return this.isArriving(range, nextSeq) ? timing.gapFetchDelayMillisMax : this.inFlightMillis(range);
@@ -441,9 +448,9 @@ export class AntiEntropy {
   }
 
   /**
-   * The number of events to request in one fetch. A range has to end with a proof. Its origin can prove any event, and
-   * the reported events of an earlier database end with one. A batch takes a range whole, so it is as short as a record
-   * while clients wait for batches.
+   * The number of events to request in one fetch. A batch takes a fetched range whole, so a short range delays local
+   * writes less. But a range must end with a proof, and only its origin can sign at any event. So only fetches from the
+   * origin are shortened. The stream of a replaced database is fetched up to its reported end, which has a proof.
    */
   private fetchLimit({ shard, actor }: MissingRange, source: string, reportedEvents: number): number {
     const { fetchEventsMax } = this.context.limits;
@@ -473,6 +480,7 @@ export class AntiEntropy {
           peers.fetch(region, request),
           () => this.isSilent(region) && this.hasLiveSource(range, tried),
         );
+        // Check again, because the source may have been removed during the fetch.
         if (!fetched || this.dropIfEnding(range, region)) continue;
         const { length } = fetched.events;
         if (length > 0) {

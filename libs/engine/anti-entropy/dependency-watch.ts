@@ -36,7 +36,10 @@ export interface DependencyWatchParts {
 export class DependencyWatch {
   /** Owned shards with events that wait for dependencies. Nearly always empty, so that a commit costs nothing here. */
   private readonly dependentShards = new Set<number>();
-  /** Keys of entities whose pending events have seen an own event that this database does not have. Nearly always absent. */
+  /**
+   * Keys of entities whose pending events have seen an event of this region that this database does not have. That
+   * happens only if the database has lost commits, as in a restore from a backup.
+   */
   private readonly awaitingOwn = new WeakMap<ShardState, Set<string>>();
   private polling: Promise<void> | undefined;
   private isPolling = false;
@@ -54,6 +57,9 @@ export class DependencyWatch {
    * @param arrived events that are unapplied since this commit
    */
   committed(state: ShardState, arrived: Iterable<UnappliedRow>): void {
+    // An event waits for a `dependency` (what its client had seen, in any shard) or for a `predecessor` (an earlier
+    // event of its entity). The batch that applies a predecessor continues by itself, so only predecessors that may
+    // never arrive matter here.
     for (const row of arrived) {
       const cause = causeOf(row);
       if (cause?.kind === 'dependency') {
@@ -154,9 +160,12 @@ export class DependencyWatch {
 
 /** Whether the event may have seen one that was lost. The replay decides. */
 function mayBeOrphaned(state: ShardState, row: UnappliedRow): boolean {
+  // The event seems to have seen another attempt of its own command, which no region does. If its stream has ended
+  // (`lastSeqs`), that dot may have meant a lost event whose number was used again after a restore (a fork).
   if (row.reason === 'duplicate_in_context') return state.actors.lastSeqs.has(row.dot.actor);
   const cause = causeOf(row);
-  // A fork can discard the move, together with the predecessors. The row does not name them.
+  // The event waits for its type to move between eventual and strong. A fork can discard that move together with the
+  // event's predecessors. The row does not name them, so any ended stream is a reason to check.
   if (cause?.kind === 'type_moving') return state.actors.lastSeqs.size > 0;
   return cause?.kind === 'predecessor' && isFinal(state, cause.dot);
 }

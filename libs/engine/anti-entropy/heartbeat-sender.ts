@@ -79,6 +79,7 @@ export class HeartbeatSender {
   heartbeatReceived({ region, process, number }: Heartbeat): void {
     const key = `${region} ${process}`;
     if (number <= (this.received.get(key)?.number ?? 0)) return;
+    // Insert the entry anew, so the map stays ordered by the time of arrival.
     this.received.delete(key);
     this.received.set(key, { region, process, number, atMillis: this.context.clock.monotonicMillis() });
     const ofRegion = [...this.received].filter(([, one]) => one.region === region);
@@ -137,13 +138,17 @@ export class HeartbeatSender {
     return this.signedRenewals;
   }
 
-  /** Cursors from the database, of shards that this process certainly still owns. */
+  /**
+   * Reads the cursors of the shards that this process still owns according to the database. Returns `undefined` if the
+   * database fails. No heartbeat is sent then, because the cursors in memory may be outdated.
+   */
   private async readOwnShards(): Promise<readonly ShardHeartbeat[] | undefined> {
     const { log } = this.context;
     const { ownedShards, cursors } = this.parts;
     const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const claims = states.map(({ shard, fence }) => ({ shard, ownerEpoch: fence.ownerEpoch }));
-    // Before the cursors are read: a shard that joins or creates an event meanwhile may have more than they say.
+    // Take the flags before the cursors. A flag warns that the cursors may be incomplete, and it can end during the
+    // read. Old cursors must not be sent without their warning.
     const flags = new Map(states.map((state) => [state.shard, flagsOf(state)]));
     try {
       const [owned, { shards }] = await Promise.all([
@@ -178,8 +183,8 @@ export class HeartbeatSender {
   }
 
   /**
-   * Writes the heartbeat to the control topic, for `DatabaseGuard`. One at a time, so
-   * that a slow cluster gets fewer.
+   * Writes the heartbeat to the control topic in Kafka. That copy survives a restore of Postgres, so `DatabaseGuard`
+   * can detect the restore by it. One write runs at a time, so a slow cluster gets fewer.
    */
   private writeRecord(heartbeat: Heartbeat): void {
     const { clock, timing, transport, hashing, auth, identity } = this.context;
@@ -197,6 +202,10 @@ export class HeartbeatSender {
   }
 }
 
+/**
+ * The warnings for a shard's cursors. `isJoining`: the database is still catching up. `mayHaveLostEvents`: the shard
+ * has created no event since Postgres started, and that start may have been a restore from a backup.
+ */
 function flagsOf(state: ShardState): Pick<ShardHeartbeat, 'isJoining' | 'mayHaveLostEvents'> {
   return {
     ...(!serves(state.joinState) && { isJoining: true }),

@@ -95,6 +95,7 @@ export class RegionCursors {
     if (state) return ownedVector[which](state);
     const rows = this.parts.known.lastRead.get(shard);
     const vector = rows ? vectorOf(rows, which) : emptyVector;
+    // An event that was lost with its database never arrives, so a dependency on it counts as met.
     const actors = which === 'causal' ? this.parts.owners.ownerOf(shard)?.actors : undefined;
     return actors ? withLostEvents(vector, actors) : vector;
   }
@@ -128,6 +129,7 @@ export class RegionCursors {
       if (!missing) return;
       const { dot, shard } = missing;
       const stopped = this.parts.ownedShards.stateOf(shard)?.stoppedStreams.get(dot.actor);
+      // A stream stops at a fork or at an event that cannot be stored. Waiting would not help.
       if (stopped && this.seqOf(shard, dot.actor, 'stored') < dot.seq)
         throw new OperatingError(
           'not_caught_up',
@@ -151,7 +153,10 @@ export class RegionCursors {
     else await this.readOthers(withinMillis);
   }
 
-  /** Reads the cursors of shards that other processes own, unless there are none or they were read a moment ago. */
+  /**
+   * Reads the cursors from the database, unless this process owns all shards. If they were read a moment ago, it first
+   * pauses for at most `withinMillis`. If the database fails, the earlier cursors stay, and no error is thrown.
+   */
   async readOthers(withinMillis: number): Promise<void> {
     const { timing, log } = this.context;
     const { ownedShards } = this.parts;
@@ -183,7 +188,8 @@ export class RegionCursors {
 }
 
 export function vectorOf(rows: readonly RegionCursorRow[], which: Which): VersionVector {
-  // In the database, undecided events count as pending for both.
+  // The two kinds differ only in strong events that wait for a majority, which `causal` passes in memory. The database
+  // counts those as pending, so its `causal` column serves both.
   const column = which === 'settled' ? 'causal' : which;
   return new Map(rows.filter((row) => row[column] > 0).map((row) => [row.actor, row[column]]));
 }

@@ -63,6 +63,7 @@ export class Staleness {
     const { links } = this.parts;
     const echo = heartbeat.echoes.find((one) => one.region === identity.region && one.process === processId);
     const sinceMillis = echo && this.sentAt.get(echo.number);
+    // Without an echo for this process, nothing shows how old the cursors in the heartbeat are.
     if (echo === undefined || sinceMillis === undefined) return undefined;
     links.addRoundTrip(heartbeat.region, clock.monotonicMillis() - sinceMillis - echo.delayMillis);
     for (const { shard, lastSeq, stored, isJoining } of heartbeat.shards)
@@ -95,6 +96,7 @@ export class Staleness {
       readonly sinceMillis: number;
     },
   ): void {
+    // A region whose database was replaced has also written under earlier actors. Those events must be here too.
     const earlier = [...known].filter(([actor]) => actor !== rest.actor && regionOf(actor) === region);
     const report = earlier.length > 0 ? { ...rest, earlier: new Map(earlier) } : rest;
     const { stored, applied } = this.of(shard);

@@ -9,7 +9,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface BarrierState {
   readonly reached: boolean;
-  /** Dots of the barrier that are not applied here yet: at most one per shard and actor. */
+  /** Ids of events of the barrier that are not applied here yet: at most one per shard. */
   readonly missing: readonly string[];
   /** Events of the barrier that are stored here and need an operator. Nothing waits for them. */
   readonly quarantined: readonly string[];
@@ -72,6 +72,7 @@ export class Barriers {
         return first ? [formatDot(first.dot, shard)] : [];
       });
       return {
+        // The last events may have been applied since the wait failed.
         reached: missing.length === 0,
         missing,
         quarantined: await this.quarantinedIn(session),

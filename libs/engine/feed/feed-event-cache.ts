@@ -53,6 +53,7 @@ export class FeedEventCache {
     return lowest;
   }
 
+  /** Drops the events of a shard that this process no longer owns. */
   lost(shard: number): void {
     this.recent.dropWhere((stream) => stream.startsWith(streamKey(shard, '')));
   }

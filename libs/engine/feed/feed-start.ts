@@ -37,6 +37,7 @@ export async function cursorsAt(parts: FeedStartParts, start: FeedStart): Promis
   if (start === 'beginning') return emptySession;
   if (typeof start !== 'string') return cursorsAfterVersion(parts, start);
   const position = parts.sessions.readPosition(start);
+  // Session tokens have the same format, but omit the events that all regions have applied.
   if (parts.sessions.arePositions(start)) return position;
   throw new OperatingError(
     'position_expired',
@@ -50,7 +51,8 @@ async function cursorsAfterVersion(
   { entity, version }: EntityVersion,
 ): Promise<SessionCursors> {
   const shard = entities.shardOf(entity);
-  // Before the entity is read, so that they pass no event that it does not have.
+  // Take the cursors before the entity is read. Otherwise they could cover a change that `seen` does not have yet, and
+  // the feed would never deliver it.
   const applied = new Map(cursors.all('applied'));
   const ofShard = cursors.vector(shard, 'applied');
   const { seen } = await entities.stateOf(entity);
@@ -63,7 +65,8 @@ async function cursorsAfterVersion(
     const read = seqOf(version, actor);
     const page = await entityLog.inspect({ entity, shard }, version, new Map([[actor, last]])).next();
     const event = page.value?.[0]?.event;
-    // Otherwise the log has a gap, which the feed reports.
+    // If the found event had seen an unread event of its actor, that one is missing from the log. Start directly after
+    // the version then, so the feed reaches the gap and reports it.
     return event && seqOf(event.context, actor) <= read ? event.dot : { actor, seq: read + 1 };
   };
   const changed = [...seen].filter(([actor, last]) => last > seqOf(version, actor));

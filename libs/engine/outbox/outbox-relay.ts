@@ -210,10 +210,12 @@ export class OutboxRelay {
         if (this.ownedShards.stateOf(shard)) due.add(shard);
         after.set(shard, sequence - 1);
       }
+      // Nothing is published and no records are left, so only the takeover of a shard starts another search.
       if (!this.isInUse) return;
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
+    // `acquired` may have requested a new search during this one.
     this.searchAtMillis = Math.min(this.searchAtMillis, nextMillis);
   }
 
@@ -231,7 +233,8 @@ export class OutboxRelay {
     const shards = candidates.slice(0, requestShardsMax);
     for (const shard of shards) progress.due.delete(shard);
     const first = await this.send(type, progress, shards, slot).catch(failureOf(shards));
-    // These get a request of their own. Otherwise quiet shards would limit a busy one to its equal share.
+    // Shards with further records get a second request. Otherwise quiet shards would limit a busy one to its equal
+    // share.
     const second = await this.send(type, progress, first.behind, slot).catch(failureOf(first.behind));
     for (const shard of second.behind) progress.due.add(shard);
     for (const shard of shards) progress.failed.delete(shard);
@@ -256,9 +259,11 @@ export class OutboxRelay {
     await this.removeAcknowledged(type, progress, shards);
     const positions = shards.flatMap((shard) => {
       const state = this.ownedShards.stateOf(shard);
-      // A restored database has to receive the erasures first.
+      // A shard that still joins sends nothing. After a restore from a backup, its outbox can have data that was erased
+      // since, and those erasures must arrive first.
       if (!state || !serves(state.joinState)) return [];
-      // Reads from memory do not show a later batch yet, and a consumer may read the entity.
+      // Postgres shows a commit before memory does. Send only up to the batch that memory has, or a consumer that reads
+      // the entity could get an older value than the record has.
       return { shard, after: progress.after.get(shard) ?? 0, batch: state.fence.batch };
     });
     if (positions.length === 0) return nothingLeft;

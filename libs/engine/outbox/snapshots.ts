@@ -27,6 +27,9 @@ const pageRows = 256;
  * One step of `atoll publish`: adds the states of the next entities to the outbox. Deleted ones are included, because a consumer may
  * have missed their delete.
  *
+ * The public topic of a type gets only changes. This command also gives consumers the entities that have not changed
+ * since publishing began. A dry run only counts them.
+ *
  * @throws OperatingError; LogUnavailable
  */
 export async function publishPage(
@@ -76,7 +79,7 @@ export async function publishInShard(
           () => [{ entity, mutationId: undefined }],
         );
       } catch (error) {
-        // Its state cannot be decoded.
+        // `internal` means here that the entity's row cannot be decoded. The other entities are still published.
         if (error instanceof OperatingError && error.code === 'internal') return false;
         throw error;
       }

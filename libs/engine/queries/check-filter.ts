@@ -35,6 +35,7 @@ export type Matches = (value: JsonObject) => boolean;
  */
 export function checkFilter(type: EntityType, { filter, countMax }: EntityQuery): Matches | undefined {
   if (!filter) return undefined;
+  // The database counts the entries of the index, and does not know the filter.
   if (countMax !== undefined)
     throw invalid(
       'invalid_request',
@@ -70,6 +71,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
       }
       const at = isShort ? path : `${path}/${operator}`;
       const isBound = /^[gl]t/.test(operator);
+      // A status is ordered by its rank, which the value of the entity does not contain.
       if (isBound && isRanked)
         throw invalid(
           'invalid_request',

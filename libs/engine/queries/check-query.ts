@@ -211,6 +211,7 @@ function checkRange(
   const compared: Record<string, Bound> = {};
   for (const [side, bound] of bounds) {
     compared[side] = checkBound(type, orderBy, bound, `/range/${side}`);
+    // An index sorts by the first bytes of a string only, so it cannot compare a longer bound exactly.
     if (typeof bound === 'string' && hashing.utf8(bound).length >= sortedTextBytesMax)
       throw invalid(
         'invalid_value',

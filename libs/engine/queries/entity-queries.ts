@@ -97,6 +97,7 @@ export class EntityQueries {
     const normalized = normalizeQuery(type, asked);
     const selection = checkQuery(type, { ...asked, ...normalized }, hashing);
     const matches = checkFilter(type, asked);
+    // The filter runs in memory, after the index. So its fields are read too, and up to `scannedMax` rows.
     const select = asked.select && [...new Set([...asked.select, ...Object.keys(asked.filter ?? {})])];
     const after = asked.after === undefined ? undefined : parsePageToken(selection, asked.after, hashing);
     const level = levelOf(options);
@@ -117,9 +118,11 @@ export class EntityQueries {
     } = await this.readAtLevel({ query, select, level, session, deadlineMillis });
     const { places, scanned } = matchingPlaces(all, matches, limit);
     const outcomes = places.flatMap((place) => all[place] ?? []);
+    // If more rows match than the page holds, the next page begins at the first match that was left out.
     const next = scanned < all.length ? page.positions[scanned - 1] : page.next;
     const tokenOf = pageTokenFormat(selection, hashing);
-    // No entity of the page names the event that has removed another entity from it.
+    // The client also sees that an entity is absent from the page. No returned entity has the event that removed it, so
+    // the token covers all applied events.
     const seen = [page.lastApplied, ...(isCausal(level) ? outcomes.map((one) => one.after) : [])];
     return {
       outcomes,
@@ -209,7 +212,8 @@ export class EntityQueries {
       case 'bounded': {
         const bound = { which: (): Promise<CursorKind> => Promise.resolve('stored'), deadlineMillis };
         await Promise.all(this.shards.map((shard) => fresh.ensureFresh(shard, level, bound)));
-        // Unapplied events that are younger than the bound delay nothing.
+        // The stored events are fresh enough now, but an index shows only applied ones. Wait for the rest to be applied
+        // only if the applied events alone are too old.
         const isFresh = (this.oldestOf(this.freshSince('applied')) ?? Infinity) <= level.maxMillis;
         const since = this.freshSince(isFresh ? 'applied' : 'stored');
         await waitFor(isFresh ? session : cursors.all('stored'));

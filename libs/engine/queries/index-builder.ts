@@ -108,6 +108,7 @@ export class IndexBuilder {
     const { log } = this.context;
     let hasAdvanced = false;
     try {
+      // `declareIndexes` gives up silently if other transactions block it. So repeat it until a build advances.
       if (mayBeUnstored) await log.indexes.declareIndexes(open);
       for (const index of open) {
         if (this.upkeep.isStopping) break;
@@ -123,6 +124,9 @@ export class IndexBuilder {
     return hasAdvanced;
   }
 
+  /**
+   * Marks the indexes of this process as still declared, and then removes those that no process has marked for a day.
+   */
   private async removeUnused(): Promise<void> {
     const { log, clock } = this.context;
     try {

@@ -88,9 +88,11 @@ export class ConflictLists {
     let stepsLeft = stepsPerPageMax;
     let reached: Position | undefined;
     for await (const { position, conflict, fault } of this.steps(query)) {
+      // A full page continues until the next conflict appears, so the last page usually needs no `next`.
       const isFull = conflict !== undefined && (conflicts.length >= query.limit || bytesLeft <= 0);
       if (reached && (isFull || stepsLeft === 0 || clock.monotonicMillis() > endMillis))
         return { conflicts, skipped, next: this.formatPosition(reached) };
+      // A fault means that the entity's log or row cannot be read. In a list, that must not hide the other entities.
       if (fault && query.id !== undefined) throw errorOf(fault);
       if (fault) skipped.push(position.entity);
       if (conflict) {
@@ -149,6 +151,7 @@ export class ConflictLists {
       for (const { id, mayMatch } of candidates) {
         const entity = { type: query.type, id };
         const begun = start?.entity.id === id ? start : undefined;
+        // The candidates begin with the entity of the position. Skip it if it was listed to its end.
         if (begun && !begun.place && !begun.entry) continue;
         const fault = mayMatch ? yield* this.stepsInEntity(query, fields, begun ?? { entity }) : undefined;
         start = { entity };
@@ -185,6 +188,7 @@ export class ConflictLists {
     const logged = await entityLog.withPresent({ entity, shard: entities.shardOf(entity) });
     if (logged.kind !== 'logged') return logged;
     const conflicts = new EntityConflicts(this.context, entityLog, logged, fields);
+    // The values for a restore need replays, so only a query for one entity gets them.
     for await (const step of state === 'open'
       ? conflicts.open(after, id !== undefined)
       : conflicts.past(after)) {
@@ -230,6 +234,10 @@ export class ConflictLists {
   }
 }
 
+/**
+ * Selects the fields for a query. The decision is `user` if a user has to choose a value, and `rule` if the merge has
+ * chosen.
+ */
 function chooseFields(type: EntityType, query: Pick<ConflictQuery, 'field' | 'decision'>): ChosenFields {
   return new Map(
     declaredPlaces(type)

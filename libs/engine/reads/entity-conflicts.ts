@@ -53,10 +53,13 @@ interface Step {
   readonly conflict?: ListedConflict;
 }
 
-/** The fields of a type that a query matches, with `*`. */
+/** The fields of a type that a query matches, including `*`, and whether a user or a rule decides their conflicts. */
 export type ChosenFields = ReadonlyMap<Place['fieldKey'], ConflictDecision>;
 
-/** A position is part of a URL, and an element of a set can be as long as a request. */
+/**
+ * A longer path is hashed in a position. A position is part of a URL, and a path can contain a very long element of a
+ * set.
+ */
 export const positionPathLengthMax = 128;
 
 /** One event is often a side at many places. So many stay in memory for the next conflicts. */
@@ -174,13 +177,16 @@ export class EntityConflicts {
     const { fieldKey, path } = conflict;
     const sides = sidesOf(conflict).flatMap((dot, at): readonly ConflictSide[] => {
       const event = this.attemptOfSide(conflict, dot);
+      // `sidesOf` returns the kept sides first.
       const kept = at < conflict.kept.length;
       if (!event) return this.compactedSide(state, conflict, dot, kept);
       const { time, kind, caller, note } = event;
+      // In a conflict with a delete, a side shows no changes if writing them again could repeat their effect.
       const isWritable =
         fieldKey !== everyField ||
         !(this.wasDeleted(conflict, event) || (!kept && this.mayBeRestored(event)));
       const changes = isWritable ? event.changes.filter((one) => this.isAt(conflict, one)) : [];
+      // Another release can write fields that this release does not declare. The side lists only their names.
       const hidden = changes.filter((one) => declaredName(type, one.fieldKey) === undefined);
       const undeclared = [...new Set(hidden.map((one) => nameInKey(one.fieldKey)))];
       return [
@@ -226,7 +232,11 @@ export class EntityConflicts {
     return [{ dot, kept, time: write.time, kind: 'update', caller: undefined, note: undefined, changes }];
   }
 
-  /** Computes the values that a user needs to bring back an entity after a delete. */
+  /**
+   * Computes the values that a user needs to bring back an entity after a delete. `removed` is the value that the
+   * delete had seen. The `value` of a side is the entity with that update and without the delete, and `withoutDelete`
+   * is the same for all kept updates together.
+   */
   private async valuesOf(
     conflict: Conflict,
   ): Promise<Pick<ListedConflict, 'sides' | 'removed' | 'withoutDelete'>> {
@@ -250,6 +260,7 @@ export class EntityConflicts {
     if (!deletion || isWrittenAgain) return { sides };
     const removed = valueOf(await stateAtVersion(entityLog, logged, deletion.context));
     const edits = sides.filter(({ kind, kept }) => kind === 'update' && kept);
+    // A single kept update already has the value. Several need one more replay, which merges them.
     if (edits.length < 2) return { sides, removed, withoutDelete: edits[0]?.value };
     const attempts = edits
       .flatMap(({ dot }) => this.attempts(dot))
@@ -285,7 +296,7 @@ export class EntityConflicts {
     return attempts.findLast(isAtPlace) ?? attempts.at(-1);
   }
 
-  /** Whether the event is a head, and is marked as having missed a delete. */
+  /** Whether the event is a head that has missed a delete: its region had not seen the delete when it wrote. */
   private isMissedHead({ dot }: Event): boolean {
     return this.logged.present.heads.some((head) => head.missedDelete && sameDot(head.dot, dot));
   }

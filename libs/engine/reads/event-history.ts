@@ -113,6 +113,7 @@ export class EventHistory {
     if (read.kind !== 'events') throw errorOf(read);
     const stored = read.events;
     const unapplied = await this.unapplied(entity, shard);
+    // Read the state again: the page can have events that were applied after the first read.
     const state = await this.parts.entities.stateOf(entity);
     // A strong event (it has an epoch) can be discarded although `seen` covers it.
     const possiblyDiscarded = stored.filter(
@@ -317,12 +318,16 @@ function withoutEffect(
   dot: Dot,
   event: Event | undefined,
 ): 'erased' | 'duplicate' | undefined {
+  // An erasure is an event too, and is not reported as erased.
   if (state.erased && includes(state.erased.events, dot) && event?.erasure === undefined) return 'erased';
   const [canonical = dot] = state.attempts.get(dotKey(dot)) ?? [];
   return sameDot(canonical, dot) ? undefined : 'duplicate';
 }
 
-/** The event as clients may see it. The places in `met` are values too: keys of maps, and elements of sets. */
+/**
+ * Removes the user data from an erased event, and returns any other event unchanged. `met` (the conflicts that the
+ * event records) counts as user data, because it contains keys of maps and elements of sets.
+ */
 function withoutValues({ erased }: EntityState, event: Event): Event {
   if (event.erasure !== undefined || !isErased(event, erased?.by)) return event;
   const {

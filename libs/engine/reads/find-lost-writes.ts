@@ -25,7 +25,8 @@ export async function findLostWrites(
   page: readonly Event[],
 ): Promise<ReadonlySet<Event>> {
   const { type, entity, present } = logged;
-  // Each loss causes a conflict, and most entities never had one.
+  // Each loss causes a conflict, which is either open or recorded by a later event (`hasMet`). Most entities never had
+  // one.
   if (page.length === 0 || (!countConflicts(type, present) && !(await log.conflicts.hasMet([entity]))[0]))
     return new Set();
   const lost = new LostWrites(type, present.attempts);
@@ -71,7 +72,8 @@ async function scanConcurrent(
     add(events);
     isPast = events.every(({ context }) => covers(context, whole));
   };
-  // Below the base snapshot, only the sides of conflicts are left.
+  // Compaction has replaced the events below the base snapshot, but keeps those that are sides of conflicts. They have
+  // gaps, so they are read with `inspect` instead of `scan`.
   for await (const rows of entityLog.inspect(logged, seenByAll, compacted))
     add(rows.flatMap(({ event }) => event ?? []));
   const result = await entityLog.scan(

@@ -135,6 +135,7 @@ export class FreshReads {
       await cursors.waitUntilCovered(new Map([[shard, vector]]), 'stored', untilMillis);
       return vector;
     };
+    // Usually the reported events arrive soon. Only if they do not, ask their origins whether they exist.
     const claimed = target;
     const confirmAtMillis = clock.monotonicMillis() + timing.gapFetchDelayMillis;
     if (confirmAtMillis >= deadlineMillis) return waitFor(claimed, deadlineMillis);
@@ -143,6 +144,7 @@ export class FreshReads {
     } catch (error) {
       if (!isNotCaughtUp(error)) throw error;
     }
+    // Keep waiting for the claimed events meanwhile, because an origin may be unreachable.
     const waits = [
       waitFor(claimed, deadlineMillis),
       this.confirm(shard, claimed, deadlineMillis).then((confirmed) => waitFor(confirmed, deadlineMillis)),
@@ -198,6 +200,8 @@ export class FreshReads {
       await cursors.waitUntilCovered(target, 'stored', recheckAtMillis);
     } catch (error) {
       if (!isNotCaughtUp(error)) throw error;
+      // Memory stays behind the database, so another process may own the shard now. Once this process knows that, it
+      // takes the cursors from the database.
       owners.refresh();
       await cursors.waitUntilCovered(target, 'stored', deadlineMillis);
     }
@@ -230,6 +234,7 @@ export class FreshReads {
     const { antiEntropy, cursors, staleness } = this.parts;
     const left = (): number => deadlineMillis - clock.monotonicMillis();
     const sinceMillis = clock.monotonicMillis();
+    // The own region can be stale too: another process may have written since this process last read the database.
     if (region === log.identity.region) {
       await cursors.readCommitted();
       return cursors.waitForProgress(shard, Math.max(0, Math.min(left(), timing.retryMillis)));

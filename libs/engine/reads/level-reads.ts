@@ -107,7 +107,8 @@ export class LevelReads {
     const reads = new SnapshotReads(requests, { readSnapshot: this.parts.readSnapshot, readAlone });
     for (const [at, one] of requests.entries()) {
       const state = await reads.read(at, before ? { ...one, session: before } : one);
-      // An entity can depend on an event that was lost.
+      // The next entity is read in the session after this read, so it is not older. An entity can depend on an event
+      // that was lost with a database, and the next read must not wait for that.
       if (one.level.kind !== 'eventual') before = this.parts.sessions.withoutLost(sessionAfter(state));
       await this.parts.slices.run(() => {
         const result = this.parts.resultOf(state);
@@ -132,6 +133,10 @@ export class LevelReads {
     );
   }
 
+  /**
+   * Reads all entities within the staleness bound. The first results age while the later ones are read, so the whole
+   * read is repeated if one is too old at the end.
+   */
   private async bounded(
     requests: readonly ReadRequest[],
     level: BoundedLevel,
@@ -164,6 +169,7 @@ export class LevelReads {
   private async readBounded(request: ReadRequest, level: BoundedLevel): Promise<ReadState> {
     const { fresh, staleness } = this.parts;
     const { shard, deadlineMillis } = request;
+    // A stored event that is not applied is missing from the value. So for such an entity, only applied events count.
     const which = async (): Promise<CursorKind> =>
       (await this.parts.hasUnapplied(request)) ? 'applied' : 'stored';
     for (;;) {

@@ -76,7 +76,7 @@ export class PointInTimeReads {
         'Point-in-time reads do not support the level strong. Use quorum.',
       );
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
-    // It waits for the events that the level requires.
+    // Read the present value first, because that waits for the events that the level requires.
     const { after: before, quarantined, stalenessMillis } = await reader.read(entity, options);
     const type = typeNamed(entity.type, userTypes);
     const shard = entities.shardOf(entity);
@@ -115,7 +115,7 @@ export class PointInTimeReads {
     let bytes = 0;
     for await (const { entity, shard, state } of this.states(query)) {
       const present = decodeStoredState(entity, state);
-      // No period begins before an erasure.
+      // Erased values must not be shown, so the period begins after the erased events at the earliest.
       const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
       const logged = { type, entity, shard, present };
       const changed = covers(start, present.seen)
@@ -140,6 +140,7 @@ export class PointInTimeReads {
     const { present } = logged;
     if (covers(upTo, present.seen)) return { kind: 'state', state: present };
     const options = {
+      // A checkpoint is a cached state from which a replay can start. Only long histories have one.
       usesCheckpoint: present.events >= limits.checkpointEvents,
       shouldStop: () => clock.monotonicMillis() >= deadlineMillis,
     };
@@ -184,6 +185,7 @@ export class PointInTimeReads {
     const { entity, present } = logged;
     const { entityLog } = this.parts;
     if (shard === logged.shard && includes(present.seen, dot)) {
+      // An erased event may be gone from the log. The caller moves this empty cut to directly after the erasure.
       if (includes(present.erased?.events ?? emptyVector, dot)) return emptyVector;
       const read = await entityLog.eventsOf(logged, [dot]);
       if (read.kind !== 'events') throw errorOf(read);
@@ -208,6 +210,7 @@ export class PointInTimeReads {
       if (rows.length === 0) return;
       yield* rows;
       after = rows.at(-1)?.entity.id;
+      // Let other requests run between two pages.
       await sleep(clock, 0);
     }
   }
@@ -248,6 +251,7 @@ export class PointInTimeReads {
       deadlineMillis,
     );
     if (earlier.kind !== 'state') return failed(earlier);
+    // A delete empties a bounded counter (kind `units`). An undo needs its value without that delete.
     const deletedUnits: Record<string, Json> = {};
     for (const { name, fieldKey, policy } of declaredFields(type)) {
       const upTo = changes.beforeDeletesOf(fieldKey, summary.earlier);

@@ -46,6 +46,7 @@ interface LostEvents {
  * position it would not say which of them the consumer has received.
  */
 export class Sessions {
+  /** Tokens that were issued or verified recently. They need no further check of their signature. */
   private readonly known: TokenCache;
 
   constructor(
@@ -66,8 +67,9 @@ export class Sessions {
   }
 
   /**
-   * A token for the session, without events that all regions have applied. If it is too long, the token
-   * covers everything that this region stores. It names no lost events, on which an entity may still depend.
+   * Signs a token for the session, without stable and lost events. An entity can still depend on a lost event, so a
+   * read can bring one into the session. If the token exceeds `sessionTokenBytesMax`, it is widened to everything that
+   * this region stores.
    */
   issue(session: SessionCursors): string {
     const unstable = withoutStable(withoutEvents(session, this.lostEventsOf(session)), this.parts.stable);
@@ -197,7 +199,7 @@ export class Sessions {
     if (typeof json !== 'object' || json === null || Array.isArray(json)) return undefined;
     const { v, region, actors, cursors, position } = json as { readonly [key: string]: Json };
     if (v !== tokenVersion || typeof region !== 'string') return undefined;
-    // The key alone decides, so that sessions outlive a region that was closed.
+    // `region` need not be configured any more. Its key is enough, so sessions outlive a region that was closed.
     if (!auth.verify(region, text, mac)) return undefined;
     const session = parseCompactSession(actors, cursors, shards);
     return session && { session, isPosition: position === true };

@@ -20,6 +20,7 @@ export class SnapshotReads {
   private snapshot: readonly SnapshotEntity[] = [];
   /** Index of the request with which the snapshot begins. */
   private first = 0;
+  /** True if the remaining entities are read one by one: the request has only one, or `readSnapshot` returned none. */
   private isFromMemory: boolean;
 
   constructor(
@@ -52,6 +53,7 @@ export class SnapshotReads {
     if (entity === undefined) return readAlone(request);
     const read = await entity.read(request);
     if (!entity.hasUnapplied) return read;
+    // The session may have seen one of the unapplied events, and only `readAlone` waits for them.
     const alone = await readAlone(request);
     if (request.level.kind !== 'eventual' && !covers(read.state.seen, alone.state.seen)) this.snapshot = [];
     return alone;

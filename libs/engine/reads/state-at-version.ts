@@ -56,6 +56,7 @@ export async function stateWithoutDelete(
   minimumVersion = emptyVector,
 ): Promise<EntityState | undefined> {
   const above = attempts.reduce((all, { context, dot }) => union(all, withDot(context, dot)), minimumVersion);
+  // A version that includes any delete of an actor also includes its first one, so that is enough to test.
   const firstDeletes = new Map<Actor, Dot>();
   const laterVersions: VersionVector[] = [];
   let count = 0;

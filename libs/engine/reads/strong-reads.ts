@@ -37,6 +37,7 @@ export class StrongReads {
       if (entities) entities.push(entity);
       else entitiesOf.set(shard, [entity]);
     }
+    // A leader responds only with a majority of voters. This throws `no_majority` if none comes within reach.
     await majority.wait([...entitiesOf.keys()], first);
     const reads = [...entitiesOf].map(([shard, entities]) => ({ shard, entities }));
     const limit = requests.length > 1 ? new ValuesLimit() : undefined;
@@ -44,13 +45,14 @@ export class StrongReads {
     let after = first.session;
     for (const [shard, values] of found) {
       for (const { seen } of values) after = withCursors(after, shard, seen);
-      // The values of one response share them.
+      // The values of one response share one object of dependencies, so each object is combined once.
       for (const dependencies of new Set(values.map((value) => value.dependencies)))
         if (dependencies) after = combineSessions(after, dependencies);
     }
     let token: string | undefined;
-    // One for all results, because signing one for each takes longer than reading them.
+    // All results share one token, because signing a token takes longer than reading an entity.
     const issueToken = (): string => (token ??= sessions.issue(after));
+    // The values of each shard are in the order of its requests.
     const next = new Map([...found].map(([shard, values]) => [shard, values.values()]));
     return requests.map(({ entity, shard }) => {
       const strongValue = next.get(shard)?.next().value;

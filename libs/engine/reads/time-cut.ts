@@ -48,6 +48,7 @@ export class TimeCut {
   private async lastSeq(shard: number, actor: Actor, upTo: number): Promise<number> {
     const bounds = getOrPut(this.streams, `${shard} ${actor}`, () => ({ low: 0, high: Infinity }));
     while (bounds.low < upTo && bounds.low + 1 < bounds.high) {
+      // Without an upper bound, probe the end of the stream. The result then also serves the following entities.
       const from =
         bounds.high === Infinity
           ? Math.max(upTo, seqOf(this.cursors.vector(shard, 'stored'), actor))

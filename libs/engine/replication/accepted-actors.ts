@@ -74,6 +74,11 @@ export class AcceptedActors {
     await this.reviews?.stop();
   }
 
+  /**
+   * Whether the actor belongs to this deployment. Regions accept an actor when its database joins. An actor with stored
+   * events was accepted before. A new database here does not know the earlier actors, so it also uses the reports of
+   * the other regions.
+   */
   isAccepted(state: ShardState, actor: Actor): boolean {
     if (state.cursors.has(actor)) return true;
     const reports = [...(this.reports.get(state)?.values() ?? [])];

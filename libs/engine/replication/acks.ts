@@ -61,7 +61,7 @@ export class AckTracker {
     if (mayRelay)
       processRequests.notify(owners.peerProcesses, { kind: 'notification', region, notification: ack });
     const { identity } = this.context.log;
-    // Others would be kept in memory for ever.
+    // Acks are only about this database's events. Streams are never removed, so others would take memory for ever.
     if (actor === identity.actor && shard < identity.shards) this.note(region, { shard, actor }, stored);
   }
 
@@ -85,6 +85,7 @@ export class AckTracker {
     const { clock, timing, log, telemetry } = this.context;
     const stream = this.stream(event.shard, event.dot.actor);
     const { region: ownRegion } = log.identity;
+    // A retry has found the event that another region created. It is applied here, so this region counts as a copy.
     if (regionOf(event.dot.actor) !== ownRegion && event.isStrong !== true)
       advance(stream.stored, ownRegion, event.dot.seq);
     const beganMillis = clock.monotonicMillis();

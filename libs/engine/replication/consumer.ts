@@ -66,7 +66,8 @@ export class Consumer {
   /** Starts to read the partitions of a shard that this process has taken over. */
   acquired(state: ShardState): void {
     const { allRegions, limits } = this.context;
-    // The requests that a publisher has in flight can overtake each other. A missed record is lost if its database is.
+    // A publisher's requests can overtake each other, so a missing record can lie before a stored one. The search
+    // overlaps by as many records as can be in flight. A skipped record cannot be fetched if its database is lost.
     const requestRecords = Math.ceil(limits.publishRequestEventsMax / limits.recordEventsMax);
     for (const origin of allRegions) this.read(state, origin, limits.publishSlots * requestRecords);
   }
@@ -82,10 +83,12 @@ export class Consumer {
     if (isNeeded) this.subscription?.add(origin, state.shard, overlapRecords);
   }
 
+  /** Stops reading the own region's topic, because the shard has recovered the events of the earlier database. */
   joined(shard: number): void {
     this.subscription?.remove(this.context.identity.region, shard);
   }
 
+  /** Stops reading a shard that this process no longer owns. */
   lost(shard: number): void {
     for (const origin of this.context.allRegions) this.subscription?.remove(origin, shard);
   }

@@ -110,6 +110,7 @@ export class FallbackWatch {
   heartbeatReceived({ region, publishFailure }: Heartbeat): void {
     const period = this.periods.get(region);
     if (!period || publishFailure === undefined) return;
+    // The text comes from another region and is shown to operators, so remove control characters.
     period.publishFailure = publishFailure
       .slice(0, publishFailureLengthMax)
       .replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
@@ -119,6 +120,7 @@ export class FallbackWatch {
     const problems: DeploymentProblem[] = [];
     for (const [origin, period] of this.periods) {
       const next = nextFallback(this.fallbacks.get(origin), period, this.causeOf(origin, period));
+      // Once other processes own all affected shards, this process cannot see them recover.
       const fallback = next?.shards.some((shard) => this.parts.ownedShards.stateOf(shard)) ? next : undefined;
       this.fallbacks.set(origin, fallback);
       this.periods.set(origin, new Period());
@@ -171,6 +173,7 @@ export class FallbackWatch {
  * @returns `undefined` if Kafka carries the events, as far as is known
  */
 function nextFallback(before: Fallback | undefined, period: Period, cause: Cause): Fallback | undefined {
+  // With a known error, every fetch counts. Otherwise only those count that a healthy link would not need.
   const fetchedByShard = cause.kind === 'error' ? period.fetched : period.overdue;
   const shards = [...new Set([...(before?.shards ?? []), ...fetchedByShard.keys()])];
   const sumOf = (counts: ReadonlyMap<number, number>): number =>
@@ -179,6 +182,7 @@ function nextFallback(before: Fallback | undefined, period: Period, cause: Cause
   if (fetched > fetchedShareMax * (fetched + delivered))
     return { shards, fetchingPeriods: (before?.fetchingPeriods ?? 0) + 1, idlePeriods: 0, cause };
   if (!before || delivered > 0) return undefined;
+  // No event shows whether Kafka works again. End the fallback when its known cause is gone, or after a long idle time.
   const hasCauseEnded = before.cause.kind !== 'symptom' && cause.kind === 'symptom';
   const idlePeriods = before.idlePeriods + 1;
   return hasCauseEnded || idlePeriods >= idlePeriodsMax ? undefined : { ...before, idlePeriods };

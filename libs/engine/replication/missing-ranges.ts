@@ -85,6 +85,7 @@ export class MissingRanges {
     const key = streamKey(stream.shard, stream.actor);
     let range = this.byStream.get(key);
     if (!range) {
+      // A faulty region could invent any number of actors, and each would take memory and fetches.
       if (nextSeq === 1 && this.newStreams(stream) >= this.parts.limits.actorsPerRegionMax) return;
       range = {
         ...stream,
@@ -149,6 +150,7 @@ export class MissingRanges {
     return due.sort((a, b) => a.changedAtMillis - b.changedAtMillis);
   }
 
+  /** Forgets a shard that this process no longer owns. */
   lost(shard: number): void {
     for (const [key, range] of this.byStream) if (range.shard === shard) this.byStream.delete(key);
     for (const key of this.ignored.keys()) if (key.startsWith(`${shard} `)) this.ignored.delete(key);

@@ -64,7 +64,10 @@ export class OriginProofs {
     return proofs;
   }
 
-  /** Whether the proof names this deployment. Records of Kafka need that. What a region stores may come from a cloned database. */
+  /**
+   * Whether the proof names this deployment. A record from Kafka must, because a clone with the same keys could write
+   * to the same cluster. A fetched event need not: a cloned database stores proofs with the name of its original.
+   */
   isOfThisDeployment(proof: Uint8Array): boolean {
     return this.deployment.every((byte, index) => proof[signatureBytes + index] === byte);
   }
@@ -87,7 +90,12 @@ export class OriginProofs {
     return true;
   }
 
-  /** Events of one stream, up to the last one whose origin this region can prove. */
+  /**
+   * Events of one stream, up to the last one whose origin this region can prove.
+   *
+   * This region can sign any of its own events. For those of another region, it has only the proofs that it received:
+   * one with the last event of each record or fetched range.
+   */
   withProof(actor: Actor, events: readonly EventBytes[]): ProvenEvents {
     const last = events.at(-1);
     if (last && regionOf(actor) === this.parts.region) {

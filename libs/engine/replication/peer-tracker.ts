@@ -83,6 +83,7 @@ export class PeerTracker {
     const peer = this.peer(heartbeat.region);
     peer.receivedAtMillis = this.context.clock.monotonicMillis();
     const { renewals } = heartbeat;
+    // The heartbeats of a region's processes arrive in any order, so keep the highest count of each database.
     const isLater =
       renewals?.actor !== peer.renewals?.actor || (renewals?.count ?? 0) > (peer.renewals?.count ?? 0);
     if (!renewals || !isLater) return;
@@ -166,6 +167,7 @@ export class PeerTracker {
     );
   }
 
+  /** Forgets the stability of a shard that this process no longer owns. */
   lost(shard: number): void {
     this.stability.delete(shard);
     for (const { joiningShards } of this.peers.values()) joiningShards.delete(shard);

@@ -37,7 +37,7 @@ export class PublishPacer {
       this.next = { dueMillis, cancel: this.clock.after(dueMillis - nowMillis, () => this.runRound()) };
     else {
       this.next = { dueMillis };
-      // The shards of one commit share a round.
+      // One commit calls `request` for each of its shards. Wait for a microtask, so they share a round.
       void Promise.resolve().then(() => this.runRound());
     }
   }
@@ -49,6 +49,7 @@ export class PublishPacer {
 
   private runRound(): void {
     const nowMillis = this.clock.monotonicMillis();
+    // The tokens of the bucket are kept as time: each unused interval is one token, up to `burstRounds`.
     const savedMillis = Math.min(
       Math.max(0, nowMillis - this.allowedMillis),
       burstRounds * this.intervalMillis,

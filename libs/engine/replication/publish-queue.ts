@@ -88,7 +88,10 @@ export class PublishQueue {
     this.ended(run, to);
   }
 
-  /** The events of the shard up to `seq` are not sent. */
+  /**
+   * Ends a run whose first events are missing from the log, and continues after `seq`. That can be within the run or
+   * beyond it.
+   */
   skip(run: PublishRun, seq: number): void {
     this.ended(run, run.to);
     const progress = this.current(run);
@@ -142,6 +145,7 @@ export class PublishQueue {
     return false;
   }
 
+  /** The number of committed events above the published offsets, including those in flight. */
   get backlog(): number {
     let events = 0;
     for (const [shard, { last }] of this.shards) events += last - this.publishedOffset(shard);

@@ -184,6 +184,7 @@ export class Publisher {
     this.wakeAll();
   }
 
+  /** Forgets a shard that this process no longer owns. Its next owner sends the rest from the log. */
   lost(shard: number): void {
     this.states.delete(shard);
     this.recent.drop(shard);
@@ -202,6 +203,7 @@ export class Publisher {
       const events = (held.get(state.shard)?.events ?? 0) + own.length;
       held.set(state.shard, { lastSeq: state.fence.lastSeq, events });
     }
+    // While a request is in flight, even urgent events wait a moment, so that concurrent writes share a round.
     if (!own.some(needsAcks)) this.pacer.request('ordinary');
     else this.pacer.request(this.clusters.some(({ queue }) => queue.hasRequestInFlight) ? 'soon' : 'now');
   }
@@ -365,6 +367,11 @@ export class Publisher {
     return runs;
   }
 
+  /**
+   * Sends one request. If only some Kafka partitions fail, their shards move to `failedShards`. If the whole request
+   * fails, its runs return to the queue and the slot pauses. After either failure the own cluster gets the held events
+   * at once, because it may be their only copy outside the database.
+   */
   private async send(cluster: Cluster, slot: number, ranges: readonly PublishRun[]): Promise<void> {
     const { telemetry, transport } = this.context;
     try {
@@ -393,6 +400,7 @@ export class Publisher {
         }
         const sentTo = covered[index]?.to ?? 0;
         this.acknowledged(cluster, range, sentTo);
+        // This is the extra slot of `runRetries`. A success in another slot may be older than the failure.
         if (slot === cluster.slots.length) cluster.failedShards.delete(range.shard);
         events += sentTo - range.from + 1;
       }
@@ -510,7 +518,10 @@ export class Publisher {
   }
 }
 
-/** Whether a client waits until other regions store the event. */
+/**
+ * Whether a client waits until other regions store the event: it has requested acks, or the write is strong (has an
+ * epoch).
+ */
 function needsAcks({ event }: StoredEvent): boolean {
   return event.acks === true || event.epoch !== undefined;
 }

@@ -123,11 +123,13 @@ export class Receiver {
       const state = ownedShards.stateOf(record.shard);
       // The shard was released after the record was fetched.
       if (!state) continue;
+      // A new database first asks the other regions which streams have ended. Until then, it could store lost events.
       while (!receives(state.joinState) && ownedShards.stateOf(record.shard) === state) {
         if (!workQueue.isReceiving) return;
         await this.context.progress.next(askingPollMillis);
       }
-      // Only a database that has not joined may be missing what this region had published.
+      // The topic of the own region matters only to a new database that still joins: it recovers the events of its
+      // predecessor from there.
       if (record.origin === identity.region && serves(state.joinState)) continue;
       const events = this.authenticate(record, state);
       if (this.isPaused(record.shard, events[0]?.event.dot.actor)) {
@@ -137,6 +139,7 @@ export class Receiver {
       }
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
       const actors = this.actors.get(record.shard);
+      // Late records of a replaced database must not extend its stream beyond the end that the regions agree on.
       const taken = events.filter(
         ({ event }) => !actors || takesFromKafka(actors, identity.region, event.dot),
       );
@@ -224,6 +227,7 @@ export class Receiver {
     const { protocolVersions, ownedShards } = this.parts;
     if (actor !== undefined && protocolVersions.rejectionOf(regionOf(actor)) !== undefined) return true;
     const seqs = actor === undefined ? undefined : ownedShards.stateOf(shard)?.unapplied.seqsOf(actor);
+    // Strong events that wait for a majority do not count: later events of the stream may be needed to decide them.
     if (!seqs || seqs.decidedCount < pausedEventsMin) return false;
     const bytes = ownedShards
       .numbers()
@@ -245,6 +249,7 @@ export class Receiver {
     return this.heads.get(shard)?.get(actor)?.hash ?? '';
   }
 
+  /** Starts the streams of a shard that this process has taken over, at their stored cursors. */
   acquired(state: ShardState): void {
     this.heads.set(state.shard, new Map<Actor, StoredCursor>(state.cursors));
     this.actors.set(state.shard, state.actors);
@@ -313,6 +318,7 @@ export class Receiver {
   private noteDeferred(shard: number, { actor, seq }: Dot, how: 'buffered' | 'dropped'): void {
     const streams = getOrPut(this.deferred, shard, () => new Map<Actor, DeferredSeqs>());
     const known = streams.get(actor);
+    // Start anew if the stream has passed all events that were deferred before.
     const { last = seq, firstDropped = Infinity } =
       known && known.last >= this.nextSeq(shard, actor) ? known : {};
     streams.set(actor, {
@@ -327,6 +333,7 @@ export class Receiver {
     return (this.heads.get(shard)?.get(actor)?.stored ?? 0) > (cursors.get(actor)?.stored ?? 0);
   }
 
+  /** Forgets a shard that this process no longer owns. */
   lost(shard: number): void {
     this.heads.delete(shard);
     this.actors.delete(shard);
@@ -393,6 +400,9 @@ export class Receiver {
     return events.reverse();
   }
 
+  /**
+   * Whether a signed event may be stored in this shard. A signature shows who created an event, not that it is valid.
+   */
   private belongsHere({ event }: StoredEvent, shard: number): boolean {
     const { identity, origins } = this.context;
     const region = regionOf(event.dot.actor);
@@ -496,6 +506,7 @@ export class Receiver {
     const { shard, dot } = stored.event;
     if (!this.heads.has(shard)) return;
     const next = this.nextSeq(shard, dot.actor);
+    // The callers have dropped repeated events, so this is a second event with the dot of the head: a possible fork.
     if (dot.seq < next) return this.parts.workQueue.queueEvent(shard, stored);
     if (dot.seq > next) {
       const isBuffered = this.reorderBuffer.hold(shard, stored);
@@ -505,6 +516,7 @@ export class Receiver {
       return;
     }
     if (!this.queue(shard, stored)) return;
+    // Drop a buffered copy of the same event.
     this.reorderBuffer.take(shard, dot.actor, dot.seq);
     this.queueBuffered(shard, dot.actor);
   }

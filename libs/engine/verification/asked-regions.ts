@@ -73,6 +73,7 @@ export class AskedRegions {
    */
   static async open(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
     const owners = await context.log.ownership.owners();
+    // Each shard completes the removal of a region by itself. The region is left out only when all have.
     const isRemoved = (region: string): boolean =>
       region !== context.identity.region &&
       owners.every(({ actors }) => actors.removed.get(region)?.isComplete);
@@ -89,7 +90,8 @@ export class AskedRegions {
   }
 
   /**
-   * Waits until all regions have applied what any of them has applied now. Later cuts then include these events.
+   * Gives the regions up to `catchUpMillisMax` to apply what any of them has applied now, so later cuts include these
+   * events. A region that is still behind then is returned, and causes no error.
    *
    * @param onlyShard absent: all shards
    * @returns by region, an event that it has still not applied
@@ -121,7 +123,10 @@ export class AskedRegions {
     return this.all.filter((region) => region !== this.context.identity.region);
   }
 
-  /** The fields that all requests about entities have, with the last cut. */
+  /**
+   * The common fields of requests about entities: the last cut, and a digest of the type's options (`rules`). A region
+   * with other options would compute other states, so it rejects the request.
+   */
   about(type: EntityType) {
     return { type: type.name, rules: rulesOf(this.context, type), cut: this.cut };
   }

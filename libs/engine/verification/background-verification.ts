@@ -88,12 +88,15 @@ export class BackgroundVerification implements Runnable {
     const isClean =
       results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
     const pauseMillis = Math.min(timing.verifyMillis, isClean ? Infinity : repeatMillis);
+    // For a token, `endedMillis` is NaN and the run continues. `abs` keeps a time far in the future from stopping all
+    // runs.
     if (Math.abs(clock.wallMillis() - endedMillis) < pauseMillis) return false;
     const after = Number.isNaN(endedMillis) ? stored : undefined;
     const { findings, skipped, next } = await runs
       .step({ isDeep: true, after })
       .catch(async (error: unknown) => {
-        // The keys or the release have changed, or the database is a clone.
+        // The stored token can become invalid: the keys or the release have changed, or the database is a clone. '0'
+        // starts a new run.
         if (error instanceof OperatingError && !lifecycle.rejection)
           await log.verification.replaceVerificationRecord('background', record, '0');
         throw error;
@@ -102,6 +105,7 @@ export class BackgroundVerification implements Runnable {
     else {
       this.skipsSinceMillis ??= clock.monotonicMillis();
       const waitedMillis = clock.monotonicMillis() - this.skipsSinceMillis;
+      // The position is not saved, so the next call repeats this step.
       if (waitedMillis < Math.min(patienceMillis, timing.verifyMillis)) return false;
       telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
     }

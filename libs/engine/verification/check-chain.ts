@@ -92,6 +92,7 @@ export async function checkStream(
     }
     // Read after the events: it then covers every compaction that the page shows.
     lastCompacted ??= seqOf(lastCompactedVector(await context.log.compaction.lastCompacted(shard)), actor);
+    // An absent event above the last compacted one is damage. Below it, jump to the end of the gap.
     if (seq > lastCompacted)
       events.push({
         dot: { actor, seq },
@@ -139,10 +140,12 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
     const { actor } = cursor;
     let from = shard === start.shard && actor === start.actor ? Math.max(1, start.seq) : 1;
     while (from <= cursor.stored) {
+      // Check at least one page, so that each request advances.
       if (hasBegun && clock.monotonicMillis() > endMillis) return respond({ shard, actor, seq: from });
       hasBegun = true;
       const { events, next } = await checkStream(context, { shard, cursor, from, limit: eventPage.limit });
-      // The comparison of rows finds an entity that has a base snapshot.
+      // Find entities whose first event is applied, but whose row is gone. If that event was compacted, the comparison
+      // of rows between regions finds the entity instead.
       const created = events.flatMap(({ dot, entity, isFirst }) =>
         isFirst && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
       );

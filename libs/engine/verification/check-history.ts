@@ -80,10 +80,12 @@ export async function checkHistory(
   const { doubtful, firstDots, commands, erasures, dependencies } = found;
   const damaged: EventFault[] = [];
   const unproven: UnprovenEvent[] = [];
-  // Only the first events of each actor are compared with their successors in the stream.
+  // Each lookup in the chain costs a statement. So of the events that look intact, only the first ones of each actor
+  // are compared with their successors.
   const candidates = [...doubtful, ...firstDots];
   for (const dot of new Map(candidates.map((one) => [dotKey(one), one])).values()) {
     const cursor = cursors.find(({ actor }) => actor === dot.actor);
+    // An event that has not arrived yet is no damage.
     if (!cursor || dot.seq > cursor.stored) continue;
     const [checked] = (await checkStream(context, { shard, cursor, from: dot.seq, limit: 1 })).events;
     const place = { shard, ...dot };
@@ -95,6 +97,7 @@ export async function checkHistory(
     else if (checked.namedHash === undefined && checked.hash !== undefined)
       unproven.push({ place, hash: checked.hash });
   }
+  // Several events of one command are attempts: it was retried in another region, and must take effect once.
   const attempts = new Map(start.attempts);
   for (const dots of commands.values())
     if (dots.length > 1) for (const dot of dots) attempts.set(dotKey(dot), dots);

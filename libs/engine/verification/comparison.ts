@@ -126,6 +126,7 @@ export class Comparison {
     const response = (await this.regions.ask({ kind: 'chain', from }, [region])).get(region);
     if (!response) return undefined;
     for (const { place, entity: stored } of response.damaged) {
+      // The damage may be in the column that names the entity, so prefer the entity that other regions store.
       const entities = await this.entitiesAt(place, region);
       const entity =
         entities.find((one) => stored && entityKey(one) === entityKey(stored)) ?? entities[0] ?? stored;
@@ -136,6 +137,7 @@ export class Comparison {
       response.withoutRow.filter(({ type }) => this.context.userTypes.has(type) && this.isWanted(type)),
     );
     const { next } = response;
+    // A faulty region that does not advance would make the run endless.
     if (!next || isAfter(next, from)) return next && { ...at, from: next };
     this.skipped.push(`${region} does not continue the check of its log`);
     return undefined;
@@ -195,6 +197,7 @@ export class Comparison {
     const own = (await regions.ask(request, [region])).get(region);
     if (!own) return undefined;
     if (own.to !== undefined) request = { ...request, to: own.to };
+    // In a response, `to` means that the region ended early. This region's end is now that of the request, so drop it.
     const { to: _to, ...ofRange } = own;
     let responses = new Map<string, DigestsResponse>([
       [region, ofRange],
@@ -263,12 +266,14 @@ export class Comparison {
     const { regions } = this;
     const asked = suspects.slice(0, suspectsMax);
     const responses = await regions.ask({ kind: 'examine', ...regions.about(type), ids: asked });
+    // Each region examines as many as its time allows. Take those that all have examined, and at least one to advance.
     const ids = asked.slice(
       0,
       Math.min(...[...responses.values()].map(({ entities }) => entities.length)) || 1,
     );
     for (const [at, id] of ids.entries()) {
       const all = [...responses].map(([region, { entities }]) => ({ region, ...entities[at] }));
+      // `mayPass`: the problem is temporary, such as a base snapshot that is later than the cut.
       if (cutsLeft > 0 && all.some(({ mayPass }) => mayPass)) {
         await sleep(this.context.clock, laterCutMillis);
         await regions.takeCut();
@@ -279,6 +284,11 @@ export class Comparison {
     return ids.length;
   }
 
+  /**
+   * Records the finding for one region's result (`own`), given the results of all regions. The cause is `log` for a
+   * damaged event, `row` for a row that differs from the replay, `order` for a replay that depends on the order of
+   * events, and `result` for a replay that differs between regions.
+   */
   private async judge(
     entity: EntityRef,
     own: Examined & { readonly region: string },
@@ -287,6 +297,7 @@ export class Comparison {
     const { region, unproven = [], problem = 'its response does not have the entity' } = own;
     const cause = causeOf(own, all);
     if (!cause) {
+      // The text of a problem can contain data of the entity.
       const reason = this.request.mayRead?.(entity.type) === false ? '' : `: ${problem}`;
       if (own.replay === undefined)
         this.skipped.push(`${region} cannot replay ${entityKey(entity)}${reason}`);

@@ -55,6 +55,11 @@ import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js'
 export type DigestsRequest = Extract<Request, { readonly kind: 'digests' }>;
 export type DigestsResponse = Extract<Response, { readonly kind: 'digests' }>;
 type ExaminedResponse = Extract<Response, { readonly kind: 'examined' }>;
+/**
+ * The result for one suspect. `replay` is the digest of its replay at the cut, and `problem` says why there is none.
+ * `mayPass` marks a temporary problem, which a later cut can solve. `unproven` lists events that no local hash
+ * confirms.
+ */
 export type Examined = ExaminedResponse['entities'][number];
 
 /** The number of buckets of each level. The level after these lists single entities. */
@@ -139,7 +144,7 @@ export class EntityChecks {
         'precondition_failed',
         `it has other options of ${request.type}, or stores states in another format; retry the verification after the deploy`,
       );
-    // The region has applied no event of the type, so it has no entity that other options would change.
+    // If the type is unknown here, this region has applied no event of it. It has no entities, so any options do.
     const type =
       known ?? withCatalog(undefined, { type: request.type, options: defaultOptions, declared: [] });
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
@@ -147,7 +152,12 @@ export class EntityChecks {
     return new EntityChecks(context, entityLog, type, (shard) => request.cut[shard] ?? emptyVector);
   }
 
-  /** The digest of each bucket of a range. If the time or the size limit ends the range early, `to` says where. */
+  /**
+   * The digest of each bucket of a range. If the time or the size limit ends the range early, `to` says where.
+   *
+   * A request of a deeper `level` covers only the buckets in `within`, whose digests differed at the level before.
+   * `wrong` in the response has the ids that this region suspects by itself.
+   */
   async digests({ from, to, isDeep, level, within }: DigestsRequest): Promise<DigestsResponse> {
     const { clock, hashing } = this.context;
     // The region that chooses the range takes less time, so that the others usually reach its end.
@@ -189,7 +199,7 @@ export class EntityChecks {
       const entity = { type: this.type.name, id };
       const baseSnapshot = await this.baseSnapshotOf(entity);
       const examined = await this.examineOne(entity, baseSnapshot);
-      // A replay does not have the events that are compacted meanwhile.
+      // A compaction during the replay deletes events, which would look like damage. The result does not count then.
       entities.push(
         baseSnapshot === (await this.baseSnapshotOf(entity))
           ? examined
@@ -215,7 +225,12 @@ export class EntityChecks {
     return log.kind === 'checked' ? log.history : undefined;
   }
 
-  /** The digest of the entity at the cut, with another base snapshot. `undefined` if that does not fit the events of this region. */
+  /**
+   * The digest of the entity at the cut, with another base snapshot. `undefined` if that does not fit the events of
+   * this region.
+   *
+   * A repair uses it to test the base snapshot that other regions offer.
+   */
   async replayFrom(entity: EntityRef, baseSnapshotText: string): Promise<string | undefined> {
     const rebuilt = await this.rebuilt(entity, baseSnapshotText);
     if (rebuilt.kind !== 'rebuilt') return undefined;
@@ -269,6 +284,7 @@ export class EntityChecks {
       this.entityLog.faulty.report(subject, failure);
     if (failure.kind !== 'damaged')
       return { problem: failure.detail.slice(0, 500).toWellFormed(), mayPass: failure.kind === 'compacted' };
+    // Damage that refers to no event is in the base snapshot.
     if (failure.dot) return { cause: 'log' };
     return { replay: unreadableBaseSnapshot, cause: 'result' };
   }
@@ -364,11 +380,13 @@ export class EntityChecks {
    */
   private async judge(subject: Subject, atCut: string, replays: Replays): Promise<Verdict> {
     const { row, state } = subject;
+    // A missing row is correct if the entity has no events at the cut. A row that cannot be decoded is always wrong.
     if (!row || !state) return verdict(!row && atCut === '');
     if (state.events === 0 || !this.hasColumnsOf(subject, row, state)) return { kind: 'wrong' };
     // A row that is missing events of its base snapshot cannot be replayed.
     if (!canReach(replays.baseSnapshot.state, state.seen)) return { kind: 'wrong' };
     const digest = this.digestOf(state);
+    // A row that is ahead of the cut needs a second replay, up to its own version.
     const ofRow = covers(this.cutOf(subject), state.seen)
       ? verdict(digest === atCut)
       : this.compare(await replays.replay(state.seen), digest);
@@ -377,7 +395,7 @@ export class EntityChecks {
     // The row is correct, so the replay from the checkpoint must give it too.
     const options = { usesCheckpoint: true, shouldStop: this.timeLimit() };
     const result = await this.replay({ ...subject, present: state }, state.seen, options);
-    // The same events could be replayed without the checkpoint.
+    // The same events were just replayed without the checkpoint, so a failure now is the checkpoint's.
     return result.kind === 'damaged' || result.kind === 'failed'
       ? { kind: 'wrong' }
       : this.compare(result, digest);

@@ -66,7 +66,8 @@ export class EntityRebuilds {
     const entity = { type: name, id };
     const key = entityKey(entity);
     const type = typeNamed(name, userTypes);
-    // No replay reads an undecided event, and later events of its actor may be applied.
+    // The replay must end before the entity's unapplied events. An undecided event (a strong write without a majority
+    // yet) is no such end: replays skip it, and later events of its actor may be applied.
     const unapplied = [...shard.unapplied.ofEntity(key)].filter((row) => !isWaitingFor(row, 'undecided'));
     const applied = withoutDots(
       storedVector(shard),
@@ -84,12 +85,14 @@ export class EntityRebuilds {
     const { state, history, baseSnapshot: newBaseSnapshot } = rebuilt;
     const dependencies = combineDependencies(undefined, history.dependencies, stable);
     const row = entityRow(type, entity, shard.shard, { ...state, dependencies });
-    // Before the statement, whose outcome may stay unknown. Only a batch fills the cache again.
+    // Remove the cached state first, because the statement may take effect even if it throws. Only a batch fills the
+    // cache again.
     cache.remove(key);
     const replacement = {
       entity,
       shard: shard.shard,
       fence: shard.fence,
+      // An entity without applied events must have no row.
       row: state.events === 0 ? undefined : row,
       outbox:
         type.publish && repairRecord({ entity, type, state }, { hashing, nowMillis: clock.wallMillis() }),

@@ -78,7 +78,7 @@ export class Repair {
     });
     if (!entity && places.length === 0)
       throw new OperatingError('invalid_request', 'name an entity or an event');
-    // Events of the service itself have no rows to rebuild.
+    // A damaged event can belong to an internal entity of Atoll, which has no row to rebuild.
     const hasRow = entity !== undefined && (places.length === 0 || context.userTypes.has(entity.type));
     if (hasRow) typeNamed(entity.type, context.userTypes);
     const regions = await AskedRegions.open(context, parts);
@@ -115,7 +115,9 @@ export class Repair {
     await regions.takeCut();
     const about = regions.about(type);
     const checks = await EntityChecks.at(context, this.parts.entityLog, about);
+    // A dry run only counts the events that it would restore, so they stay damaged.
     const isLogCorrect = (): boolean => !request.dryRun || this.restored.size === 0;
+    // A restored event can refer to further missing ones. Repeat until a round restores nothing.
     for (let count = -1; count < this.restored.size && isLogCorrect();) {
       count = this.restored.size;
       const { damaged = [], unproven = [] } = (await checks.history(entity)) ?? {};
@@ -131,6 +133,7 @@ export class Repair {
     );
     const own: Examined = all.get(context.identity.region) ?? {};
     const others = regions.others.flatMap((region) => all.get(region) ?? []);
+    // `mayPass`: the problem is temporary, such as a compaction during the replay.
     if (own.mayPass) throw new RepairRejected(`${own.problem}; retry the repair`);
     const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
     const isProven = baseSnapshotBefore === undefined && own.unproven === undefined;
@@ -139,6 +142,7 @@ export class Repair {
       (request.from === undefined ? this.isReplayConfirmed(others, own, isProven) : own.replay === trusted);
     // Also a correct row is rebuilt after a restored event: the owner may have the damaged one in memory, or have stopped at it.
     if (isConfirmed && own.cause === undefined && this.restored.size === 0) return false;
+    // The events are restored as far as possible. If the replay is still not confirmed, try another base snapshot.
     const baseSnapshot = isConfirmed ? undefined : await this.findBaseSnapshot(checks, entity, trusted);
     // No event above the new base snapshot is damaged, and compaction deletes the others.
     if (baseSnapshot !== undefined) this.unrestored = undefined;
@@ -159,6 +163,7 @@ export class Repair {
    */
   private isReplayConfirmed(others: readonly Examined[], own: Examined, isProven: boolean): boolean {
     const hasMissingEvent = own.unproven?.some(isAbsent) === true;
+    // A single region has only its own checks. The cause `result` means here that its base snapshot is unreadable.
     if (this.regions.others.length === 0) return !hasMissingEvent && own.cause !== 'result';
     const replayed = others.filter(({ replay }) => replay !== undefined);
     const agreeing = replayed.filter(({ replay }) => replay === own.replay);

@@ -41,7 +41,7 @@ const progress = object({
   beganMillis: count(),
   entities: count(),
   differences,
-  /** A short hash of each entity and region that was named. */
+  /** A short hash of each pair of entity and region that has a finding, so that later steps do not count it again. */
   named: list(text(8), findingsMax),
   isComplete: flag,
 });
@@ -155,6 +155,7 @@ export class VerificationRuns {
     step: { readonly isDeep: boolean; readonly hasFound: boolean },
   ): Promise<void> {
     const { log, clock } = this.context;
+    // Compare-and-set, because another run can save its results at the same time.
     for (let isSaved = false; !isSaved;) {
       const before = await log.verification.verificationRecord('results');
       const results = resultsAfter(this.decodeResults(before), run, {
@@ -213,6 +214,7 @@ function resultsAfter(
   const findings = run.named.length;
   const isComplete = !run.position && run.isComplete;
   const isLater = findings > 0 || run.beganMillis >= before.foundMillis;
+  // Only a run that would have found the earlier differences may lower their counts.
   const isReplacing = isComplete && isLater && (isDeep || !before.needsDeepRun);
   const counts = { ...run.differences };
   if (!isReplacing)
