@@ -25,7 +25,11 @@ export interface ConsensusHandlersParts {
   readonly typeMover: Pick<TypeMover, 'begin' | 'modeAt'>;
 }
 
-/** The requests about elections, strong commands and reads, and moves of types. */
+/**
+ * The requests about elections, strong commands and reads, and moves of types.
+ *
+ * `authorize` and `action` apply to requests from other regions. `action` describes the request for the audit log.
+ */
 export function consensusHandlers(
   { identity: { region, actor } }: RegionContext,
   { elections, leaders, memberships, strongCommands, strongReadRpc, typeMover }: ConsensusHandlersParts,

@@ -131,6 +131,7 @@ export class Elections {
     const { ownedShards, leaders, memberships } = this.parts;
     const state = ownedShards.stateOf(shard);
     const tracked = leaders.progressOf(shard);
+    // A new database `votes` only after it has recovered what its region had promised and stored.
     if (!state || !votes(state.joinState) || !tracked || tracked.isCampaigning) return;
     if (!hasStrongType(this.context.userTypes) && state.strong.isUnused) return;
     const now = clock.monotonicMillis();
@@ -145,6 +146,7 @@ export class Elections {
       tracked.electionTimeoutMillis = undefined;
       return;
     }
+    // A witness is a voter that never leads.
     if (!mayLead(latest, log.identity.region)) return;
     tracked.electionTimeoutMillis ??= this.drawElectionTimeout(state);
     if (now - tracked.leaderlessSinceMillis < tracked.electionTimeoutMillis) return;
@@ -364,6 +366,8 @@ export class Elections {
   ): Promise<Extract<Response, { readonly kind: 'promised' }>> {
     const { progress } = this.context;
     const { workQueue, leaders, memberships } = this.parts;
+    // A new database may have forgotten a promise until it has caught up (`votes`). An epoch of an unknown membership
+    // is rejected too: if that does not exist, no region could campaign above it.
     const mayPromise = votes(state.joinState) && (await memberships.observeWhenStored(state, epoch));
     const result: PromiseResult = mayPromise
       ? await workQueue.task(state.shard, (batch) => batch.strong.promise(epoch), noSubjects)
@@ -444,6 +448,7 @@ export class Elections {
     const here = log.identity.region;
     const leader = leaders.leaderOf(state);
     const { shard } = state;
+    // Nothing to do, unless this region was elected and its term start is not decided. Then it campaigns again.
     if (leader === to && !force && (to !== here || state.strong.isServing(log.identity.actor)))
       return { region: to, epoch: state.strong.consensus.promised };
     if (force || leader === undefined) return this.campaignIn(state, to);

@@ -118,6 +118,8 @@ export class KnownMemberships {
       const read = await this.parts.entityLog.storedAt({ entity: membershipEntity, shard }, dot);
       if (read.kind !== 'events') throw errorOf(read);
       const record = read.events[0] && strongEventOf(read.events[0]);
+      // With `end` as the limit, 'decided' only means that the record is in that log, and no later leader has discarded
+      // it.
       if (record && statusOf(strong.consensus.termStarts, end, record) === 'decided')
         records.push({ epoch: record.epoch, seq: record.seq });
     }
@@ -160,6 +162,7 @@ export class KnownMemberships {
 
   private async reload(): Promise<void> {
     const { value, seen } = await this.parts.entities.read(membershipEntity);
+    // Counting the unapplied records costs a query. It is needed only if another region has used a later membership.
     const isReported = this.reported > this.latest.number;
     this.reported = 0;
     const query = { shard: this.membershipShard, entity: membershipEntity, limit: undecidedMax };

@@ -98,6 +98,7 @@ export class LeaderReturn {
         shard,
         reason: error.message,
       });
+      // Restart the shard's waiting time. Each attempt can pause its writes, so it must not be retried at once.
       this.readySinceMillis = new Map([...this.readySinceMillis].filter(([other]) => other !== shard));
     }
   }

@@ -178,7 +178,11 @@ export class LeaderTracker {
     );
   }
 
-  /** The regions whose acks count in the current epoch. */
+  /**
+   * The regions whose acks count in the current epoch.
+   *
+   * A voter that an operator has declared as lost is left out.
+   */
   private votersOf({ strong }: ShardState): readonly string[] {
     const { membership } = strong.consensus.promised;
     const voters = this.parts.memberships.votersIn(membership);
@@ -304,6 +308,7 @@ export class LeaderTracker {
     const { strong } = state;
     const tracked = this.tracked.get(state.shard);
     this.parts.memberships.observe(state, decided.epoch);
+    // The heartbeat of a deposed leader must not delay an election.
     if (!tracked || isAbove(strong.consensus.promised, decided.epoch)) return;
     tracked.heartbeatAtMillis = this.now;
     tracked.leaderMembership = decided.epoch.membership;
@@ -360,6 +365,7 @@ export class LeaderTracker {
     );
     const isCurrent = this.parts.ownedShards.stateOf(state.shard) === state;
     if (!isDue || !isCurrent || sameEpoch(strong.decided.epoch, noEpoch)) return;
+    // A batch does no I/O, so the queue first loads these entities and their mutation records.
     const subjects = (): readonly {
       readonly entity: UndecidedEvent['entity'];
       readonly mutationId: string | undefined;
@@ -383,6 +389,10 @@ export class LeaderTracker {
     });
   }
 
+  /**
+   * The position for a heartbeat. Until the term start is decided, `seq` is 0, which announces the leader and decides
+   * nothing.
+   */
   private decidedPosition({ strong }: ShardState): Position {
     const { promised } = strong.consensus;
     return sameEpoch(strong.decided.epoch, promised) ? strong.decided : { epoch: promised, seq: 0 };

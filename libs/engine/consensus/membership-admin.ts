@@ -85,7 +85,7 @@ export class MembershipAdmin {
   ): Promise<MembershipChangeResult> {
     const { clock, allRegions, progress, telemetry } = this.context;
     const { memberships, leaderAdmin } = this.parts;
-    // A region that was closed can still be a voter.
+    // A region that is no longer in the settings can still be a voter, so its removal must be possible.
     const isVoter = memberships.all.some((known) => known.voters.includes(change.region));
     if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isVoter))
       throw new OperatingError('invalid_request', `'${change.region}' is not a configured region`);
@@ -99,6 +99,7 @@ export class MembershipAdmin {
       const after = planned.kind === 'same' ? before : planned.next;
       if (planned.kind === 'same' || dryRun) return { before, after, isApplied: false };
       telemetry.log('warn', 'changing the voters of strong shards', { ...change });
+      // Without the stopped voter there may be no majority, and so no leader that could decide the change.
       if (change.kind === 'remove' && change.isStopped)
         await leaderAdmin.campaignWithout(memberships.membershipShard, change.region);
       const [first, ...later] = known;
@@ -125,6 +126,8 @@ export class MembershipAdmin {
   private async assertStrongLog(): Promise<void> {
     if (hasStrongType(this.context.userTypes)) return;
     const status = await this.statusOf(this.parts.memberships.membershipShard);
+    // A past election shows that consensus is in use, for example after a move to strong. Without a status, try the
+    // change anyway.
     if (!status || !sameEpoch(status.promised, noEpoch)) return;
     throw new OperatingError(
       'precondition_failed',

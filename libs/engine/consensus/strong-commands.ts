@@ -97,6 +97,7 @@ export class StrongCommands {
       return (await requests.send(leader, request, waitMillis + answerMillis)).outcome;
     } catch (error) {
       if (!isUnanswered(error)) throw error;
+      // The leader may have stored the command. A dry run stores nothing, so its outcome is not in doubt.
       throw command.isDryRun ? unreachableLeader(leader, error) : unknownOutcome(error);
     }
   }
@@ -179,6 +180,7 @@ export class StrongCommands {
     const late = (): OperatingError => this.lateConfirmation(state);
     await this.untilServing(state, deadlineMillis, late);
     const epoch = await this.checkLeadership(state, deadlineMillis, late);
+    // An operator may have moved a type to eventual. Such moves are events of an internal entity, so wait for that too.
     await this.untilApplied(state, [typeMovesEntity(shard), ...entities], deadlineMillis);
     this.checkModes(state, entities);
     const values: KeyedValue[] = [];
@@ -196,6 +198,7 @@ export class StrongCommands {
       const entity = entities[at] as EntityRef;
       return { entity, seen, type: this.context.types.get(entity.type) };
     });
+    // A transaction can commit between two lookups. The caller must know whether it may have read half of one.
     const isSnapshot = await areOfOneMoment(
       read,
       async (entity) => (await this.parts.entities.stateOf(entity)).seen,
@@ -229,7 +232,12 @@ export class StrongCommands {
     throw new OperatingError('not_caught_up', 'a decided change of the entity is not applied yet');
   }
 
-  /** The epoch that this region promises, after a check with the database that this process still owns the shard. */
+  /**
+   * The epoch that this region promises, after a check with the database that this process still owns the shard.
+   *
+   * This is a voter's part of the leadership check. A later owner may have promised a higher epoch. So may the region's
+   * earlier database, while a new one has not caught up (`votes`).
+   */
   async confirm(state: ShardState): Promise<Epoch> {
     if (!votes(state.joinState))
       throw new OperatingError('unavailable', 'this region may have forgotten a later promise');
@@ -263,13 +271,18 @@ export class StrongCommands {
       // Discarded for good: the next leader executes the command again.
       if (status === 'discarded')
         throw new OperatingError('not_leader', 'a new leader has discarded the command');
+      // A type and its client can both opt for a response before a majority stores the event.
       return status === 'decided' || (status === 'undecided' && command.isAnsweredEarly === true);
     };
     if (!(await progress.until(isAnswered, deadlineMillis))) throw unknownOutcome();
     return { ...outcome, epoch };
   }
 
-  /** @throws OperatingError level_not_available, type_moving */
+  /**
+   * Checks that the types allow strong reads now. An operator can move a type between strong and eventual.
+   *
+   * @throws OperatingError level_not_available, type_moving
+   */
   private checkModes(state: ShardState, entities: readonly EntityRef[]): void {
     const isLeader = state.strong.isServing(this.ownActor);
     for (const name of new Set(entities.map(({ type }) => type))) {
@@ -322,6 +335,8 @@ export class StrongCommands {
           'entity_quarantined',
           'an event of this entity is quarantined until an operator acts',
         );
+      // A read can ignore an undecided write, unless a former owner of the shard may have seen its majority and
+      // responded.
       if (!isWaitingFor(row, 'undecided') || strong.mayBeAcknowledged(row.dot)) return true;
     }
     return false;
@@ -351,13 +366,14 @@ export class StrongCommands {
     telemetry.count('leadership_checks_total');
     const { region: here } = log.identity;
     const own = this.confirm(state).then((promised) => promises.set(here, promised));
-    // This region's own row has to be part of the majority.
+    // Count this region in advance. Its own confirmation is always awaited below.
     const isEnough = (): boolean => isConfirmedByMajority(epoch, new Map(promises).set(here, epoch), voters);
     const askOthers = (): Promise<void> =>
       requests.sendToAll(
         { kind: 'confirm', shard, actor: this.ownActor },
         timing.consensusRequestMillisMax,
         (region, { promised, actor }) => {
+          // A replaced database does not know what its successor has promised.
           if (isReplaced(state.actors, actor)) return false;
           memberships.observe(state, promised);
           promises.set(region, promised);

@@ -141,6 +141,7 @@ export class StrongReadRpc {
       mayForward,
       mayRelay,
     };
+    // Only the region of the client retries, because only it may turn to another leader.
     const shards = mayForward
       ? await this.readUntilFound(reads, options)
       : await this.readOnce(reads, options);
@@ -181,6 +182,7 @@ export class StrongReadRpc {
       const results = await this.readOnce(reads, options);
       const found = results.flatMap((result) => (result.kind === 'found' ? [result] : []));
       const errors = results.flatMap((result) => (result.kind === 'failed' ? [result.error] : []));
+      // A partial result is progress, and `read` requests the rest again. A final error fails the whole read.
       const error =
         errors.find(({ retryable }) => !retryable) ?? (found.length === 0 ? errors[0] : undefined);
       if (error) throw error;

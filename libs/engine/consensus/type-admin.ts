@@ -112,8 +112,11 @@ export class TypeAdmin {
     const started = await Promise.all(
       before.map((one) => this.begin({ type: name, to: goal, isAbort }, one, deadlineMillis)),
     );
+    // An abort can find a shard in the goal mode while the request to move is still on its way. Only a later phase
+    // shows that this request can no longer take effect.
     const hasEnded = ({ shard, mode, phase }: ShardMode): boolean =>
       mode === goal && (!isAbort || phase > (started[shard]?.phase ?? Infinity));
+    // Another move or abort has overtaken the request in this shard, so waiting does not help.
     const isOutdated = ({ shard }: ShardMode): boolean => started[shard]?.failure === 'precondition_failed';
     const after = await this.waitUntilAll(name, (one) => hasEnded(one) || isOutdated(one), deadlineMillis);
     const shards = after.map((one) => {

@@ -55,6 +55,10 @@ const noSubjects = (): readonly never[] => [];
  *    strong.
  *
  * The records are in the shard's log, so a move continues after a crash, and with another leader.
+ *
+ * A move to eventual is a single record of the leader, `became-eventual`. So is an abort, which keeps the present
+ * consistency and lets writes continue. Each completed move or abort begins the next phase, a number per type and
+ * shard. A request contains its phase, so a late retry has no effect.
  */
 export class TypeMover {
   private readonly steppers = new Map<number, Promise<void>>();
@@ -75,6 +79,7 @@ export class TypeMover {
    */
   resume(state: ShardState): void {
     if (state.strong.moves.size === 0) return;
+    // An event can arrive before the record that begins its phase. It may be applicable now.
     for (const entity of state.unapplied.entitiesWaitingForMoves())
       this.parts.workQueue.replay(state.shard, entity);
     if (this.steppers.has(state.shard) || this.closingTypes(state).length === 0 || this.stopping) return;
@@ -110,6 +115,7 @@ export class TypeMover {
     const leader = leaders.leaderOf(state);
     if (leader === undefined) return this.createLeaderThenRetry(state, type, request);
     if (leader !== log.identity.region) {
+      // Forward only once. Two regions may each take the other for the leader.
       if (!request.mayForward)
         throw new OperatingError('not_leader', `the leader of shard ${shard} is ${leader}`);
       const forwarded = { ...request, mayForward: false };
@@ -120,7 +126,11 @@ export class TypeMover {
     return this.modeAt(state, type.name);
   }
 
-  /** Elects the first leader of a shard that never had a strong type, and throws `not_leader` so that the caller retries. */
+  /**
+   * Handles a request in a shard without a known leader, usually one that never had a strong type. If the type already
+   * has the requested consistency, it returns the mode. A move or an abort needs a record, so it elects a leader, and
+   * throws `not_leader` to make the caller retry.
+   */
   private async createLeaderThenRetry(
     state: ShardState,
     type: EntityType,
@@ -154,10 +164,12 @@ export class TypeMover {
     });
   }
 
+  /** Does step 2 in every region, and step 3 in the leader. `stepUntilDone` retries after a transient error. */
   private async step(state: ShardState, type: EntityType): Promise<void> {
     const { log, allRegions } = this.context;
     const { workQueue } = this.parts;
     const { actor } = log.identity;
+    // A new database may not create events before it has caught up, and `closed` is an event.
     if (!serves(state.joinState)) return;
     try {
       const mode = modeOf(state.strong.moves, type);
@@ -218,7 +230,12 @@ export class TypeMover {
   }
 }
 
-/** @throws OperatingError level_not_available */
+/**
+ * Rejects a move that would break a guarantee of a field. `type.consistency` is the consistency in the schema, which no
+ * move changes. The fields were declared for it, so a move back to it is always allowed.
+ *
+ * @throws OperatingError level_not_available
+ */
 export function assertMayMove(type: EntityType, to: Consistency): void {
   if (to === type.consistency) return;
   const promised = findPromisedField(type);

@@ -181,6 +181,7 @@ export class Bookkeeping {
     const aheadMillis = offsetMillis - this.clockOffsetMillis;
     if (aheadMillis >= 0 && aheadMillis < jumpMillis) return;
     this.clockOffsetMillis = offsetMillis;
+    // After a jump backwards, jobs only run too early, and `runJob` schedules them again.
     if (aheadMillis < 0) return;
     this.nextJobMillis -= aheadMillis;
     for (const { jobs } of this.queues) for (const job of jobs.values()) job.dueMillis -= aheadMillis;
@@ -215,6 +216,7 @@ export class Bookkeeping {
     try {
       const type = typeNamed(entity.type, this.context.userTypes);
       const counters = { entity, shard, type, state: await this.parts.entities.stateOf(entity) };
+      // A commit during the read may have replaced or ended the job.
       if (jobs.get(entityKey(entity)) !== job || this.stopping) return;
       if ((task.dueInMillis(counters) ?? Infinity) > 0) this.schedule(queue, counters);
       else await task.attempt(counters);

@@ -52,6 +52,8 @@ export class CommandDecider {
       assert(isComplete(tried), 'a dry run is never replayed');
       return tried;
     }
+    // A command can give units to another region. It must respect the commands that wait for them here, and this region
+    // must not request them back at once.
     transfers.checkGrant(shard, command);
     transfers.pauseShares(command);
     const committed = await workQueue.submit(shard, command, deadlineMillis);
@@ -67,11 +69,12 @@ export class CommandDecider {
     leftMillis: number,
   ): Promise<void> | undefined {
     const { clock, progress } = this.context;
-    // A transfer stores events.
+    // A dry run must change nothing, but a transfer of escrow would store events.
     if (command.isDryRun && error.code === 'insufficient_escrow') return undefined;
     switch (error.code) {
       case 'not_caught_up':
         return progress.next(leftMillis);
+      // All regions must first apply an earlier event, such as the delete of an entity that is now created again.
       case 'not_yet_stable':
         return sleep(clock, Math.min(leftMillis, retryPauseMillis));
       case 'insufficient_escrow':
@@ -111,6 +114,7 @@ export class CommandDecider {
   ): Promise<Pick<DecidedCommand, 'seen' | 'changed' | 'also'>> {
     const first = await this.events.find(shard, dot);
     const { seen, changed } = outcomeAfter(first, dot);
+    // A command that changes several entities has a group of events with consecutive numbers.
     if (!first?.group) return { seen, changed };
     const others = Array.from({ length: first.group.size - 1 }, (_, index) => ({
       ...dot,

@@ -80,6 +80,9 @@ export class EscrowAdmin {
   /**
    * Transfers all usable escrow of this region to another region. This region then requests no shares until `resume`.
    *
+   * A share is the part of a counter that a region requests in the background when it runs low. That would undo the
+   * drain.
+   *
    * @throws OperatingError invalid_request
    */
   async drain(to: string, execute: boolean): Promise<EscrowOperationResult> {
@@ -151,7 +154,12 @@ export class EscrowAdmin {
     return region !== log.identity.region && (await storedActorsOf(log, region)).length > 0;
   }
 
-  /** @throws OperatingError precondition_failed, with the next step of the operator */
+  /**
+   * Checks that no unit can be sold twice. All removed regions count, and not only `from`: another one may have
+   * received or revoked the same units.
+   *
+   * @throws OperatingError precondition_failed, with the next step of the operator
+   */
   private async checkRevocation(from: string, shards: ReadonlySet<number>): Promise<void> {
     const { identity, log, origins, peers } = this.context;
     const cursors = await log.shards.cursors();

@@ -147,6 +147,7 @@ export class EscrowTransfers {
     { entity, operations }: Command,
     error: OperatingError,
   ): WantedEscrow | undefined {
+    // The path of the error, such as `/operations/2/by`, identifies the operation that had too few units.
     const [, index] = /^\/operations\/(\d+)\//.exec(error.fields[0]?.path ?? '') ?? [];
     const operation = operations[Number(index)];
     const side = operation === undefined ? undefined : sideOf(operation);
@@ -185,6 +186,7 @@ export class EscrowTransfers {
           if (!hasRequested) await progress.next(Math.min(settleMillis, leftMillis));
           return { isExhausted: false, results: '' };
         }
+        // The initial units of a counter are in no balance until a region claims them, which the round does.
         if (!supply.isUnclaimed && this.withinReach(supply) < need.amount)
           return { isExhausted: true, results: describeResults(shortage, supply) };
         const isOver =
@@ -226,6 +228,8 @@ export class EscrowTransfers {
       );
       const wanted: WantedEscrow = { entity, shard, fieldKey, side: 'spend' };
       if (spending.length === 0 || !state || !this.isLow(this.supplyIn(state, wanted))) continue;
+      // A `transfer` places units in another region on purpose, unlike a `grant`, which answers a request. Leave them
+      // there for a while.
       if (spending.some(({ op }) => op === 'transfer'))
         this.pause(entity, this.context.timing.escrowPlacedMillis);
       else void this.requestShare(wanted);
@@ -266,6 +270,10 @@ export class EscrowTransfers {
     };
   }
 
+  /**
+   * The counters that are low here. Fields that this release does not declare need no share, because no client can
+   * spend from them.
+   */
   private missingShares({ entity, shard, type, state }: CounterEntity): readonly WantedEscrow[] {
     if (!state.exists) return [];
     return escrowFields(type)
@@ -364,6 +372,7 @@ export class EscrowTransfers {
       const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
       for (const side of sides) {
         const by = usableBalanceOf(escrow, policy.initialEscrow, { region: identity.region, side, isStable });
+        // Without a maximum, increments need no escrow.
         const isUnlimited = side === 'increment' && policy.bounds.max === undefined;
         if (by > 0 && !isUnlimited) operations.push({ field, op: 'transfer', to, by, of: side });
       }

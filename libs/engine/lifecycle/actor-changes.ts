@@ -57,6 +57,7 @@ export class ActorChanges {
       throw new OperatingError('owner_moved', 'another process owns the shard now');
     state.actors = actors;
     receiver.actorsChanged(state.shard, actors);
+    // Pending events may wait for events beyond a new end, which will never arrive.
     if (actors.lastSeqs !== before.lastSeqs) dependencies.streamsEnded(state);
     return true;
   }

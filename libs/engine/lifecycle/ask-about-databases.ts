@@ -67,10 +67,13 @@ export function haveAllRemoved(responses: DatabaseResponses, region: string): bo
 }
 
 /**
- * Whether a shard has a reason to doubt the removals in the response of a region: it has removed that region too.
+ * Whether a shard has a reason to doubt the removals that `region` reports. After a network partition, each side may
+ * have removed the other. If both believed that, all regions would stop. So a shard doubts a region that it has removed
+ * itself.
  *
- * The shard forgets that removal when it accepts a new database of the region. The region keeps its own removals until it has joined,
- * and an old backup brings them back. So the doubt stays, unless the responding database has joined in place of all replaced ones.
+ * Accepting a new database of `region` deletes that removal here. But `region` keeps its outdated removals until it has
+ * joined, and an old backup brings them back. So the doubt stays until the response shows a joined database that has
+ * ended the streams of all replaced ones.
  */
 export function disputesRemovals(
   { removed, replacementRecords }: ShardActors,

@@ -208,6 +208,7 @@ export class DatabaseGuard {
 
   private async round(): Promise<void> {
     const { lifecycle } = this.parts;
+    // A check is `due` until the database was read once. It then becomes an object that collects the evidence.
     if (lifecycle.state.check === 'due') await this.report(noAnswers);
     const { name, check } = lifecycle.state;
     if (name === 'stopped') await this.stayStopped();
@@ -225,6 +226,8 @@ export class DatabaseGuard {
     const { check } = lifecycle.state;
     if (typeof check === 'object' && check.isFirst && !(await this.canFetch(check))) return;
     const { serverStart, evidence } = action;
+    // With only Kafka as evidence, a silent region may know of votes that this database has forgotten. Skipping
+    // election epochs avoids a second leader in one of them.
     await this.confirm(serverStart, evidence === 'kafka' ? epochsToSkip(random.fraction()) : 0);
     telemetry.log('info', 'the database has lost no commits', { evidence });
     await this.step({ kind: 'confirmed' });
@@ -238,6 +241,7 @@ export class DatabaseGuard {
       await bootstrap.begin();
       return false;
     }
+    // A silent region may still have the compacted events.
     if (missing?.gone && silent.length === 0) this.noteLoss(describeGone(missing.gone));
     return !lifecycle.isStopped;
   }
@@ -271,6 +275,7 @@ export class DatabaseGuard {
     void this.stopComponents();
     const { actor, loss, isBootstrapping } = await database.read();
     const { state } = lifecycle;
+    // `atoll region join` has run, perhaps in another process.
     if (actor !== identity.actor) return restart();
     if (isBootstrapping) return this.parts.bootstrap.resume();
     if (state.name !== 'stopped' || this.isLossStored) return;
@@ -310,6 +315,8 @@ export class DatabaseGuard {
     const renewals = this.parts.renewals();
     const process = { renewals, wasPaused: renewals === this.renewalsBeforePause };
     const regions = await this.remainingRegions();
+    // Count the processes that were renewing leases at the end. They share one counter, so with more processes an
+    // up-to-date witness can be further behind.
     const ages = (await log.ownership.processes()).map(({ ageMillis }) => ageMillis);
     const processes = ages.filter((age) => age - Math.min(...ages) < pausedMillis).length;
     const state = await database.read();

@@ -74,6 +74,8 @@ export function joinWaitOf(
 ): Wait | undefined {
   const { joinState, shard } = state;
   const { step, reports } = joinState;
+  // The other regions have recorded where an earlier database's events end. An event beyond that end blocks the join at
+  // any step.
   const [lost] = storedLostEvents(state);
   if (lost)
     return {
@@ -103,6 +105,7 @@ export function joinWaitOf(
       );
     case 'apply':
       return applyWaitOf(state);
+    // In both steps the database prepares to vote in leader elections again, for which it must know the voters.
     case 'promise':
       return discardedVotersWaitOf(state, memberships) ?? votersWait;
     case 'membership':
@@ -137,6 +140,7 @@ function discardedVotersWaitOf(
     .flatMap(([region, { promised }]) => (memberships.mayExist(promised) ? [] : region))
     .sort();
   if (regions.length === 0) return undefined;
+  // If all reporting regions use the change, this region is alone on its branch.
   const rebuilt = regions.length === reports.size ? 'the joining region' : regions.join(' and ');
   return {
     problem: `it has discarded a change of the voters that is in use in ${regions.join(' and ')}`,
@@ -144,6 +148,10 @@ function discardedVotersWaitOf(
   };
 }
 
+/**
+ * Describes the step `apply`. The other regions keep writing, so a join ends only if it catches up soon after their
+ * reports. A slow shard can therefore wait although no reported event is missing.
+ */
 function applyWaitOf(state: ShardState): Wait {
   const { shard, joinState, unapplied } = state;
   const next = firstMissing(settledVector(state), requiredVector(joinState));

@@ -207,7 +207,8 @@ export class Forks {
 
   /**
    * Finds the first strong event of a former leader that follows its part of the decided log. The stream of a leader
-   * also has its eventual events, and may have no further strong one. So the search ends with the epoch.
+   * also has its eventual events, and may have no further strong one. So the search reads only a limited number of
+   * pages beyond the time at which the next epoch began.
    */
   private async firstExcluded(
     shard: number,
@@ -215,6 +216,8 @@ export class Forks {
     next: TimedTermStart,
   ): Promise<Event | undefined> {
     const { limits, log } = this.context;
+    // If the log continues this epoch, it excludes the events after `previousSeq`. Otherwise it skips the epoch, and
+    // excludes all of its writes.
     const isInLog = sameEpoch(next.previousEpoch, start.epoch);
     let from = (isInLog ? next.previousSeq : start.seq) + 1;
     for (let laterPages = isInLog ? 1 : laterPagesMax; laterPages > 0;) {

@@ -149,12 +149,16 @@ export class JoinCommand {
     await this.readWhenChecked();
     const { state, rejection } = lifecycle;
     if (!rejection || !needsOperator(state)) return this.nothingToDo(false);
+    // The statement can only replace evidence that has not arrived in time. It cannot overrule a proven loss, and does
+    // not apply to a database that has never served (`isFirst`).
     const check = overdueCheck(state);
     if (!check || check.isFirst)
       throw new OperatingError(
         'precondition_failed',
         `the database is new, or is missing commits, so the region cannot continue under its actor. ${rejection.message}`,
       );
+    // If the operator is wrong, the database has forgotten votes. Skipping election epochs avoids a second leader in
+    // one of them.
     if (apply) await database.confirm(check.serverStart, false, epochsToSkip(random.fraction()));
     const report = { isApplied: apply, reason: rejection.message, missing: 0, onlyHere: 0 };
     return { state: apply ? 'joined' : 'stopped', ...report };
@@ -169,6 +173,7 @@ export class JoinCommand {
   private async attempt(apply: boolean): Promise<JoinReport> {
     const { bootstrap, database, identity, lifecycle, log, restart } = this.parts;
     const state = await this.readWhenChecked();
+    // An earlier call, perhaps in another process, may have changed the actor since this process started.
     const hasNewActor = state.actor !== identity.actor;
     if (hasNewActor) restart();
     const { rejection } = lifecycle;
@@ -195,7 +200,10 @@ export class JoinCommand {
     return { state: 'joining', isApplied, ...report };
   }
 
-  /** The regions that have removed this region. The removal of its earlier databases counts only if both regions have joined. */
+  /**
+   * The regions that have removed this region. A removal that lists only earlier databases may be about to end through
+   * a join. So it counts only if this region serves, and the other region has no doubt about its own database.
+   */
   private async findRemovers(isJoining: boolean): Promise<readonly string[]> {
     const { identity, regions, requests } = this.parts;
     const isRemover = (response: DatabaseResponse): boolean =>
@@ -207,7 +215,10 @@ export class JoinCommand {
     return responses.flatMap(([region, response]) => (isRemover(response) ? [region] : [])).sort();
   }
 
-  /** Stops the region only if it can join with its database: all others respond, and none has ended its streams earlier. */
+  /**
+   * Stops this running region, and gives it a new actor. The comparison comes first and throws if a join is impossible,
+   * so the command does not stop a region in vain.
+   */
   private async takeBackRemoval(removers: readonly string[], apply: boolean): Promise<JoinReport> {
     const compared = await this.compare(await this.askAll());
     const reason = `it was removed in ${removers.join(', ')}, and needs a new identity to take part again`;
@@ -245,7 +256,8 @@ export class JoinCommand {
   private async askAll(): Promise<DatabaseResponses> {
     const { regions, requests } = this.parts;
     const responses = await askAboutDatabases(requests, regions, requestMillisMax);
-    // A stopped region cannot remove a region, and one that joins first waits for this region. The join of each shard asks them again.
+    // This region is stopped, so an operator cannot remove a lost region here. The removals of the responding regions
+    // count instead. Each shard checks them again during its join.
     const silent = regions.find((region) => !responses.has(region) && !haveAllRemoved(responses, region));
     if (silent === undefined) return responses;
     const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} runs, ATOLL_PEERS must have its admin address, which also leads to processes that are not ready. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
@@ -329,6 +341,7 @@ export class JoinCommand {
     const named = [...namedActors(response, this.parts)].filter(
       (actor) => regionOf(actor) === identity.region,
     );
+    // Without streams and removals, only the names that this region has signed remain.
     const signed = namedActors({ ...response, streams: [], removed: [] }, this.parts);
     if (named.length - signed.size <= unsignedMax) return named;
     throw new OperatingError(
@@ -350,7 +363,12 @@ export class JoinCommand {
     return (await lostCommits.isSameEvent(region, theirs.shard, { actor: theirs.actor, seq })) !== false;
   }
 
-  /** @throws OperatingError precondition_failed if a database of this region is in use */
+  /**
+   * Watches for three signs of a database in use: new Kafka records, new heartbeats in other regions, and lease
+   * renewals in this database. This process does not replicate now, so it causes none of them.
+   *
+   * @throws OperatingError precondition_failed if a database of this region is in use
+   */
   private async requireUnused(before: DatabaseResponses, ownRenewals: number): Promise<void> {
     const { clock, database, identity } = this.parts;
     const [writer] = await Promise.all([findWriter(this.parts, watchedMillis), sleep(clock, watchedMillis)]);

@@ -236,6 +236,8 @@ export class Joining {
         // Until its removal is complete, a region that was not asked can return with a revocation of this region's escrow (ADR 0012).
         if (state.joinState.excused.some((region) => state.actors.removed.get(region)?.isComplete === false))
           return postponed;
+        // The other regions keep writing. If their reports are too old by now, the shard is not up to date, and needs
+        // another round.
         const ageMillis = this.context.clock.monotonicMillis() - round.respondedMillis;
         return { kind: 'applied', settled: settledVector(state), ageMillis };
       }
@@ -263,6 +265,8 @@ export class Joining {
     this.parts.acceptedActors.reported(state, reports);
     await actorChanges.save(state, (stored) => learnFromReports(stored, claim.actor, reports));
     round.respondedMillis = clock.monotonicMillis();
+    // The join need not wait for a region that is removed, or that may never have been started. The state machine
+    // decides that from these facts.
     const hasWaited = round.respondedMillis - this.startedMillis >= silenceMillisMax;
     const others = peers.regions.map((region) => ({
       region,
@@ -283,6 +287,10 @@ export class Joining {
     await this.context.progress.until(isDone, respondedMillis + roundMillisMax);
   }
 
+  /**
+   * Step 3 above. An epoch refers to a list of voters (a membership), so the promise waits until this region stores
+   * that list.
+   */
   private async promiseEpoch(state: ShardState): Promise<JoinFact> {
     const { memberships, workQueue } = this.parts;
     const epoch = requiredEpoch(state.joinState);
@@ -308,7 +316,8 @@ export class Joining {
     if (state.shard !== memberships.membershipShard || decided <= memberships.latest.number) return known;
     // The region stores what all others stored, so its log has every event that was decided then.
     const record = await memberships.nextRecord(state, leaders.ackOf(state).position);
-    // Afterwards, because a record may have been applied meanwhile.
+    // Refresh after the search. If a record was applied meanwhile, the search may have found a later one, which need
+    // not be decided.
     await memberships.refresh();
     if (!record || decided <= memberships.latest.number) return known;
     leaders.learnDecided(state, record);

@@ -140,7 +140,8 @@ export class KafkaBacklog {
     if (known?.subject === subject && now - known.askedMillis <= idleMillisMax) return known;
     const start = { sinceMillis: now, askedMillis: now, unread: new Set(allRegions), awaited: undefined };
     const stored = this.countStored(subject);
-    // The times add up. Otherwise a command that is shorter than a limit would never reach it.
+    // Keep `stalledMillis` across the pause. Otherwise an operator's command that waits less than the limit of a cause
+    // would never reach that limit, however often it is retried.
     if (known?.subject === subject && known.stored === stored) return Object.assign(known, start);
     const backlog = new Map(
       allRegions.map((origin) => [origin, this.parts.consumer.offsetOf(origin, state.shard)]),
@@ -173,6 +174,8 @@ export class KafkaBacklog {
     reading.stored = stored;
     if (now - reading.sinceMillis < kafkaMillisMin) return false;
     if (this.hasReaderAdvanced(reading, shard)) stalledMillis.delete('unread');
+    // This shard is at the start of its own join, and does not read Kafka yet. Kafka works, so this time must not count
+    // towards giving up.
     if (transport.isConnected() && !receives(joinState)) {
       waits.note(operation, shard, 'kafka', ownJoin);
       return false;
@@ -279,6 +282,7 @@ function obstacleOf(stream: DeferredStream, shard: number): Obstacle | undefined
       };
     case 'stopped':
       return { cause, reason: `a stream is blocked before ${next}` };
+    // `readDropped` rewinds the topic, which then counts as `unread`.
     case 'dropped':
       return undefined;
   }

@@ -40,6 +40,7 @@ export function lifecycleHandlers(
     database: {
       async serve(_request, region) {
         const known = await mapStorageErrors(() => databaseOf(region, log, peerTracker));
+        // These flags warn the sender that this database may have lost commits too.
         if (lifecycle.isStopped) return { ...known, isStopped: true };
         return lifecycle.state.check ? { ...known, isChecking: true } : known;
       },
@@ -73,6 +74,8 @@ async function databaseOf(
   const owners = await log.ownership.owners();
   const compacted = lastOfStreams(await log.compaction.lastCompacted());
   const endedIn = new Map(owners.map(({ shard, actors }) => [shard, actors.lastSeqs]));
+  // List the streams of the asking region, and the ended streams of any region. A database with events beyond such an
+  // end cannot join.
   const streams = [...(await log.shards.cursors())].flatMap(([shard, rows]) => {
     const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
     const ended = endedIn.get(shard);
@@ -90,6 +93,8 @@ async function databaseOf(
   const replacementRecord = accepted.find(
     (one) => !accepted.some(({ replaces }) => replaces.includes(one.actor)),
   );
+  // Heartbeats carry a database's count of lease renewals. A restore sets that count back, which the asking region can
+  // then see.
   const renewals = peerTracker.renewalsOf(region);
   const removed = new Map<string, Set<Actor>>();
   for (const { actors } of owners)

@@ -96,7 +96,8 @@ export class LostCommits {
     if (theirs === undefined) return undefined;
     const own = await this.hashHere(shard, dot);
     if (own !== undefined) return theirs === own;
-    // Only events that every region had applied are compacted.
+    // The event is not in this log. That is no loss if it was compacted here, because every region had applied it by
+    // then.
     return includes(lastCompactedVector(await this.context.log.compaction.lastCompacted(shard)), dot);
   }
 
@@ -118,6 +119,7 @@ export class LostCommits {
       bytesMax,
       isComparison: true,
     });
+    // Walk backwards from the signed event. Each event has the hash of its predecessor, and so proves it.
     let proven: string | undefined;
     for (const [index, bytes] of [...events.entries()].reverse()) {
       const hash = hashing.sha256Hex(bytes);

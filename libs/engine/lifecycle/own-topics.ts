@@ -33,6 +33,7 @@ export function readOwnRecord({ value, proof }: IncomingRecord, signing: Signing
   const { identity, auth, hashing } = signing;
   const { deployment, region } = identity;
   const proofs = new OriginProofs({ deployment, region, auth, hashing });
+  // A record has several events, and its signature (the proof) is for the last one.
   const bytes = unpackEvents(value)?.at(-1);
   if (!bytes || !proof || !proofs.isOfThisDeployment(proof)) return undefined;
   if (!proofs.isProven(region, hashing.sha256Hex(bytes), proof)) return undefined;
@@ -48,6 +49,9 @@ export interface Writer {
 /**
  * Watches the events of this region in every cluster, and its heartbeats, for `millis`. Heartbeats show a database that has no
  * writes. A cluster that does not respond shows nothing.
+ *
+ * A region publishes its events to the Kafka cluster of every region. Its heartbeats are the control records of its own
+ * cluster.
  */
 export async function findWriter(parts: OwnTopicsParts, millis: number): Promise<Writer | undefined> {
   const { clock, identity, regions, transport } = parts;

@@ -10,8 +10,9 @@ import { removalSubject } from './waits.js';
 /** The progress of the removal of another region, as this region sees it (PROTOCOL §9). */
 export interface RemovalReport {
   /**
-   * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this region waits for the other regions. `removed`:
-   * nothing waits for the removed region any more.
+   * `running`: the region sends heartbeats, so it cannot be removed. `not_removed`: at least one shard has not begun
+   * the removal. `removing`: all shards have begun it, and some still exchange the region's last events with the other
+   * regions. `removed`: it is complete in all shards, so nothing waits for the region any more.
    */
   readonly state: 'running' | 'not_removed' | 'removing' | 'removed';
   /** Whether the request was more than a dry run. */
@@ -39,9 +40,11 @@ export class RemovalAdmin {
   ) {}
 
   /**
-   * Removes a region, as far as this region is concerned. The request can be retried.
+   * Begins the removal in every shard of this region, and reports its state. It does not wait for the completion. The
+   * request can be retried. Without `apply` it only reports.
    *
-   * @throws OperatingError invalid_request; precondition_failed if the region runs; unavailable if that is not known, or not all shards have removed it
+   * @throws OperatingError invalid_request. Only with `apply`: precondition_failed if the region runs; unavailable if
+   *   that is not known yet, or some shards have not begun the removal after `waitMillis`
    */
   async remove(
     region: string,
@@ -60,6 +63,7 @@ export class RemovalAdmin {
         'precondition_failed',
         `region '${region}' runs: it sends heartbeats. Stop all of its processes first`,
       );
+    // The region is neither alive nor silent for long enough. That happens only just after the start of this process.
     if (apply && peerTracker.silentMillis(region) < silenceMillisMax)
       throw new OperatingError(
         'unavailable',
@@ -75,6 +79,8 @@ export class RemovalAdmin {
           region,
           actors,
         });
+        // Joins and removals share one response, the report of a shard. Here `isAccepted` means that the removal has
+        // begun. It is false while the shard still reads the region's last events from Kafka.
         if (response.kind === 'joined' && response.isAccepted) open.delete(shard);
       }
       if (open.size === 0) break;
@@ -99,6 +105,7 @@ export class RemovalAdmin {
   /** The names (actors) of all databases of a region that this region knows from storage or from heartbeats. */
   private async actorsOf(region: string): Promise<readonly Actor[]> {
     const stored = await storedActorsOf(this.context.log, region);
+    // Without a heartbeat there is no actor. The filter below drops the placeholder.
     const last = this.parts.peerTracker.actorOf(region) ?? 'unknown';
     return [...new Set([...stored, last])].filter((actor) => regionOf(actor) === region);
   }

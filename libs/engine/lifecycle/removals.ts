@@ -114,6 +114,8 @@ export class Removals {
         if (!isTransient(error)) throw error;
       });
       if (!response) return silenceOf(other);
+      // The response is the same report as for a join. `isAccepted` means that the other region has done step 1. If it
+      // lists the removal without accepting, its own database is new, and may still be missing events.
       if (!response.isAccepted)
         return response.removed.some(([removed]) => removed === region) ? joinIn(other) : undefined;
       // A region that is not asked may have more events, and pass them on to one that has not removed it.

@@ -81,6 +81,8 @@ export class ReplacementRecords {
     );
     if (verdict === 'rejected')
       throw new OperatingError('database_replaced', `this database of '${region}' was replaced or removed`);
+    // This shard may be joining too. The new database may have forgotten what the earlier one responded, so that join
+    // must ask again.
     if (isNewDatabase(state.actors, replacementRecord.actor))
       noteJoinFact(state, { kind: 'new-database-asked' });
     const isAccepted =
@@ -107,6 +109,7 @@ export class ReplacementRecords {
       );
     });
     if (!isSaved) return false;
+    // The new database may be missing events that the earlier one had reported as applied.
     peerTracker.forgetApplied(shard, regionOf(actor));
     this.context.telemetry.log('info', 'accepted a new database of another region', { shard, actor });
     return true;
@@ -128,6 +131,9 @@ export function isValidReplacementRecord(
 
 /**
  * Builds this region's report of a shard: its stored events, promised epoch, replacements and removals.
+ *
+ * The report also answers `remove`, `removal` and `give-up`. `isAccepted` says whether the replacement, removal or loss
+ * in question is recorded here.
  *
  * @param actor the database of this region
  */

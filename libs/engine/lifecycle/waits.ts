@@ -95,7 +95,10 @@ export class Waits {
     });
   }
 
-  /** The strong log of a shard continues without the term of a leader that had served. */
+  /**
+   * Warns for an hour that a shard has discarded the strong writes of a former leader, because a part of the log was
+   * lost.
+   */
   noteLostTerm(shard: number, leader: Actor): void {
     this.context.telemetry.log('warn', 'a shard gave up the events of a lost database', {
       shard,

@@ -132,6 +132,7 @@ async function readEvents(
 ): Promise<EventsResponse> {
   const own = new Map((await reader.heads()).map((head) => [streamKey(head.shard, head.actor), head]));
   const copied = new Map(request.heads.map((head) => [streamKey(head.shard, head.actor), head]));
+  // A restored source can keep its name. So check that it still has everything that was copied from it.
   for (const [key, { seq, hash }] of copied) {
     const head = own.get(key);
     if (!head || head.seq < seq || (head.seq === seq && head.hash !== hash)) throw otherDatabase();
@@ -149,6 +150,7 @@ async function readEvents(
       const range = { shard, actor, from: (at?.seq ?? 0) + 1, upTo: head.seq, limit: limits.fetchEventsMax };
       const part = await reader.events({ ...range, bytesMax: Math.min(room, limits.fetchBytesMax) });
       if (part.previousHash !== undefined && part.previousHash !== at?.hash) throw otherDatabase();
+      // If the rest of the stream is compacted, `part.last` is absent, and the copy skips to the head.
       moved.set(key, { ...head, ...part.last });
       room -= Math.max(part.bytes, limits.bootstrapPageBytesMax / readsPerPageMax);
       events += part.count;

@@ -72,7 +72,9 @@ export class DatabaseBootstrap {
   constructor(private readonly parts: DatabaseBootstrapParts) {}
 
   /**
-   * @param replaces see `BootstrapProgress`
+   * Begins a bootstrap, which continues in the background.
+   *
+   * @param replaces the earlier databases of this region, if an operator has stated that they are gone
    * @returns `false` if the database stores events, or its bootstrap has begun
    * @throws LogUnavailable
    */
@@ -115,8 +117,10 @@ export class DatabaseBootstrap {
   private async advance(): Promise<boolean> {
     const { clock, lifecycle, target, timing } = this.parts;
     const stored = await target.read();
+    // No progress is stored any more, so another process has finished the bootstrap.
     if (!stored) return this.restart();
     const { steps, progress } = stored;
+    // Another process has stored a step. Leave the next one to it, unless it stays idle.
     if (steps !== this.turn.steps) {
       this.turn = { steps, fromMillis: clock.monotonicMillis() + idleLeases * timing.leaseMillis };
       this.problem = undefined;
@@ -146,6 +150,7 @@ export class DatabaseBootstrap {
         ...this.sourceFields(progress),
       });
       const next = { name: 'last-events', snapshot: { id, rows }, shard: 0 } as const;
+      // Rows from an earlier snapshot would not match this snapshot. Events never change, so they stay.
       return { progress: { ...progress, stage: next }, discards: 'tables' };
     } catch (error) {
       if (!isTransient(error)) throw error;
@@ -156,6 +161,7 @@ export class DatabaseBootstrap {
         });
         return { progress: afterSnapshotEnded(progress) };
       }
+      // A change of the source discards the whole copy. So retry the same source unless it is lost for good.
       if (progress.source === undefined || (code !== 'database_replaced' && !(await this.isGone(region))))
         throw new OperatingError('unavailable', `region '${region}': ${error.message}`, { cause: error });
       telemetry.log('warn', 'the source is gone, so the bootstrap begins again', { source: progress.source });
@@ -197,6 +203,7 @@ export class DatabaseBootstrap {
       snapshot: snapshot.id,
       after,
     } as const;
+    // One large entity can make a page larger than a message. The page then arrives in pieces.
     for (let tables = ''; ;) {
       const page = await this.request(region, { ...request, offset: tables.length });
       tables += page.rows;
@@ -220,7 +227,8 @@ export class DatabaseBootstrap {
       // Otherwise the snapshot ends by itself.
       this.request(regionOf(source), close, questionMillisMax).catch(() => undefined),
     ]);
-    // The statement of the operator is not about a database that has joined since.
+    // The operator has stated that the databases in `replaces` are gone. If another database of this region has
+    // appeared since, it may be in use. The copy then replaces nothing, and is checked like any new database.
     const isStated = [...responses.values()]
       .flatMap((response) => [...namedActors(response, this.parts)])
       .every((actor) => regionOf(actor) !== identity.region || replaces?.includes(actor));

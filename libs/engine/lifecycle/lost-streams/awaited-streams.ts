@@ -54,7 +54,10 @@ export class AwaitedStreams {
     return this.interval.stop();
   }
 
-  /** Strong events do not wait for a lost database: the next election discards them. So they are only reported. */
+  /**
+   * Warns the operator if a batch has discarded a former leader's strong writes, because a part of the log was lost.
+   * The next election discards such events, so nothing has to be given up for them.
+   */
   private reportLostTerms(): void {
     const { waits, ownedShards } = this.parts;
     for (const shard of ownedShards.numbers()) {
@@ -91,6 +94,8 @@ export class AwaitedStreams {
       if (!unapplied || unapplied.pending === 0) continue;
       for (const row of unapplied.rows()) {
         const cause = causeOf(row);
+        // Only these causes wait for an event. A predecessor is an earlier event of the same entity. A dependency of a
+        // causal write can be in any shard.
         if (cause?.kind !== 'predecessor' && cause?.kind !== 'dependency') continue;
         const { actor } = cause.dot;
         const shard = cause.kind === 'dependency' ? cause.shard : owned;

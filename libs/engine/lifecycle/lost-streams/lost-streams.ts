@@ -43,15 +43,20 @@ export class LostStreams {
     const { identity, peers } = this.context;
     const { actorChanges, requests, waits } = this.parts;
     const { shard } = state;
+    // A new database `votes` only after it has read its Kafka and fetched from the other regions. Until then it may
+    // still find the events. `mayGiveUp` requires that the shard knows nothing of the actor, and limits the number of
+    // such ends.
     if (actor === identity.actor || !votes(state.joinState) || !mayGiveUp(state, actor)) return false;
     const open = new Set(peers.regions.filter((region) => !state.actors.removed.get(region)?.isComplete));
-    // This request changes nothing, and its response is the report of the shard.
+    // Despite its name, this request removes nothing. It returns the report that joins and removals share: which
+    // databases and events the other region knows in this shard.
     const request = { kind: 'removal', shard, region: regionOf(actor) } as const;
     await requests.sendToAll(request, requestMillisMax, (region, report) => {
       if (isKnownToBeLost(report, actor)) open.delete(region);
       return open.size === 0;
     });
     if (open.size > 0) return false;
+    // Check again, because an event of the actor may have arrived during the requests.
     await actorChanges.save(state, (now) => (mayGiveUp(now, actor) ? endStreams(now, [actor]) : now.actors), [
       actor,
     ]);
