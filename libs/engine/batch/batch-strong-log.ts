@@ -313,8 +313,10 @@ export class BatchStrongLog {
     committed.hasNewMembership ||= this.hasNewMembership;
     for (const row of this.added.values()) committed.addUndecided(row, this.context.undecidedBytesMax);
     for (const dot of this.removed.values()) committed.removeUndecided(dot);
-    for (const { dot, epoch: text } of this.discarded) {
+    for (const { dot, entity, epoch: text } of this.discarded) {
       committed.addDiscarded(dot);
+      // A change of the voters is not a write that a user could repeat.
+      if (isMembership(entity)) continue;
       const epoch = parseEpoch(text);
       // An election never discards a whole term in which the leader has written. So decided entries were lost with a
       // database, and that has to be reported.
