@@ -1,7 +1,7 @@
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -28,7 +28,7 @@ export function buildAntiEntropy(
     requests,
     processRequests,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly replication: Replication;
     readonly protocolVersions: ProtocolVersions;
     readonly lostCommits: OwnStreamCheck;

@@ -1,7 +1,7 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -37,7 +37,7 @@ export function buildConsensus(
     processRequests,
     checkCommand,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;

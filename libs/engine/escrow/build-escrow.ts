@@ -1,5 +1,5 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -28,7 +28,7 @@ export function buildEscrow(
     antiEntropy: { antiEntropy },
     ownCommands,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly requests: PeerRequests;
     readonly replication: Replication;

@@ -14,10 +14,10 @@ import type { ShardListener } from './shard-listener.js';
 import { ShardOwners } from './shard-owners.js';
 import { WorkQueue } from './work-queue.js';
 
-export type OwnershipParts = ReturnType<typeof buildOwnershipParts>;
+export type ShardWorkParts = ReturnType<typeof buildShardWorkParts>;
 
 /** The shards of this process, and the work that waits for them. */
-export function buildOwnershipParts(context: RegionContext) {
+export function buildShardWorkParts(context: RegionContext) {
   const commitHealth = new CommitHealth(context);
   const workQueue = new WorkQueue(context.limits, context.clock, commitHealth);
   return {
@@ -43,7 +43,7 @@ export function buildExecutor(
     onDatabaseChange,
     entityLog,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
     readonly links: LinkDelays;

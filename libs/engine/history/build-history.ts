@@ -1,5 +1,5 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -21,7 +21,7 @@ export function buildHistory(
     replication: { stable, peerTracker },
     entityLog,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly entityLog: EntityLog;

@@ -2,7 +2,7 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -42,7 +42,7 @@ export function buildLifecycle(
     requests,
     entityLog,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;

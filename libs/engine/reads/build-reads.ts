@@ -1,7 +1,7 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -30,7 +30,7 @@ export function buildReads(
     lifecycle,
     requests,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;

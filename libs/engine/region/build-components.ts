@@ -8,7 +8,7 @@ import { publishPage, type SnapshotRequest } from '../outbox/snapshots.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
-import { buildExecutor, buildOwnershipParts } from '../executor/build-executor.js';
+import { buildExecutor, buildShardWorkParts } from '../executor/build-executor.js';
 import type { DatabaseChange } from '../executor/ownership.js';
 import { Barriers } from '../feed/barriers.js';
 import { ChangeFeeds } from '../feed/change-feeds.js';
@@ -77,7 +77,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     region: identity.region,
   });
 
-  const owned = buildOwnershipParts(context);
+  const owned = buildShardWorkParts(context);
   const { ownedShards, workQueue, owners, clockGuard } = owned;
   const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
   const replication = buildReplication(context, owned, { protocolVersions, requests, processRequests });

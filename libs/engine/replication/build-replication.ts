@@ -1,5 +1,5 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -20,7 +20,7 @@ export type Replication = ReturnType<typeof buildReplication>;
 /** Sends the events of this region to the others, receives theirs, and tracks what each region stores. */
 export function buildReplication(
   context: RegionContext,
-  { ownedShards, workQueue, owners }: OwnershipParts,
+  { ownedShards, workQueue, owners }: ShardWorkParts,
   {
     protocolVersions,
     requests,

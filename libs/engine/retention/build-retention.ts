@@ -1,6 +1,6 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -24,7 +24,7 @@ export function buildRetention(
     ownCommands,
     entityLog,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;

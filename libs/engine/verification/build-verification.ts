@@ -2,7 +2,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { History } from '../history/build-history.js';
 import type { Response, ResponseTo } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -33,7 +33,7 @@ export function buildVerification(
     requests,
     entityLog,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly history: History;
     readonly replication: Replication;

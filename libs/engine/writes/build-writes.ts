@@ -1,7 +1,7 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnershipParts } from '../executor/build-executor.js';
+import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Reads } from '../reads/build-reads.js';
@@ -24,7 +24,7 @@ export function buildWrites(
     lifecycle,
     processRequests,
   }: {
-    readonly owned: OwnershipParts;
+    readonly owned: ShardWorkParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
