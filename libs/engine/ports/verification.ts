@@ -5,7 +5,8 @@ import type { EntityRef } from '@atoll/core/events/event.js';
  *
  * - `log`: an event is missing or altered.
  * - `row`: the stored entity is not the result of its events.
- * - `order`: an event carries a wrong total, so the result depends on the order of the events.
+ * - `order`: the result depends on the order in which concurrent events are applied. For example, the removal of a
+ *   counter carries the total of the increments that it had seen. If that total is wrong, the order matters.
  * - `result`: regions compute different results from the same events.
  */
 export const causes = ['log', 'row', 'order', 'result'] as const;

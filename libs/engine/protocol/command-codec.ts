@@ -83,6 +83,7 @@ const precondition = custom<Precondition>('a precondition', {
   read: (json) => (json === 'exists' || json === 'absent' ? json : versions.decode(json)),
 });
 
+/** The change of one entity. An atomic change of several entities has one part for each. */
 const part = {
   entity: object(entityFields),
   kind: oneOf('update', 'delete', 'erase'),
@@ -96,6 +97,7 @@ const part = {
 };
 const sentPart = object(part);
 
+/** The events, in any shard, that a causal write depends on. They have the same form as in a session token. */
 export const dependencies = custom('cursors by shard', {
   write: encodeSession,
   read: (json) => decodeSession(json, shardsMax),
@@ -126,9 +128,16 @@ export const preparedCommand = mapped(sentCommand, {
   read: prepared,
 });
 
+/**
+ * Rebuilds a received command, with the fields that are not sent.
+ *
+ * A command is its own first part: it has the fields of that part directly, and `also` lists only the further parts.
+ * Each of those is a `PreparedCommand` too.
+ */
 function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
   const { entity, kind, operations, observed, ifMatch, isRestoring, domainEvent, metadata, ...rest } = sent;
   const { conditions, also, bytes, ...shared } = rest;
+  // Completes one part with the fields that are sent once for all parts, such as the mutation id.
   const prepare = (one: TypeOf<typeof sentPart>): PreparedCommand => ({
     ...shared,
     ...one,
@@ -136,6 +145,7 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
     hasObserved: one.observed !== undefined,
     // A request that its sender has given up can arrive after its retry, so the receiver always looks up the mutation id.
     isFirstTry: false,
+    // The work queue must count the memory of a command once. The first part gets the size of all parts, below.
     bytes: 0,
   });
   return {
@@ -152,6 +162,7 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
 /** The fields of `PartOutcome`. */
 const partOutcome = { dot, seen: vector, changed: flag };
 
+/** The outcome of a command. As in the command, the fields of the first part are at the top level. */
 export const decidedCommand = object({
   ...partOutcome,
   /** Whether the command was executed before, under the same mutation id. */
@@ -173,7 +184,7 @@ export function lastDot({ dot, also }: Pick<DecidedCommand, 'dot' | 'also'>): Do
   return also?.at(-1)?.dot ?? dot;
 }
 
-/** A later release may have further codes. They are errors that this release cannot handle. */
+/** A later release may have further codes. This release cannot handle them, and reads them as `internal`. */
 const errorCode = custom<ErrorCode>('an error code', {
   write: (code) => code,
   read: (json) =>

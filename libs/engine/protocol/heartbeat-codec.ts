@@ -27,6 +27,9 @@ import { actor } from './command-codec.js';
  *   actors  ["us~1", "eu~1"]
  *   row     [[3, 7,  0, 7, 7,  1, 5, 4], {}]
  *
+ * A row begins with the shard and the sender's last sequence number. Each triple after that is an index into `actors`
+ * (the databases that create events) and two cursors.
+ *
  * In shard 3, the sender has created 7 events. It has stored 7 and applied 7 of us~1, and stored 5 and applied 4 of eu~1.
  *
  * Incompatible builds learn each other's versions from heartbeats, so this form may only gain optional fields.
@@ -46,6 +49,7 @@ function writeRow(report: ShardHeartbeat, indexes: Map<Actor, number>): Row {
     const index = getOrPut(indexes, name, () => indexes.size);
     numbers.push(index, seqOf(stored, name), seqOf(applied, name));
   }
+  // The codec `row` takes only the two flags from `report`.
   return [numbers, report];
 }
 
@@ -96,7 +100,7 @@ export const heartbeat: Codec<Heartbeat> = mapped(
   }),
   {
     write: (sent: Heartbeat) => sent,
-    // The renewals are always those of the sender's database.
+    // `renewals` counts the lease renewals of the sender's database, so its actor is not sent a second time.
     read: ({ renewals, ...rest }): Heartbeat =>
       renewals ? { ...rest, renewals: { ...renewals, actor: rest.actor } } : rest,
   },

@@ -56,7 +56,11 @@ import { storedText, verificationRequests } from './verification-messages.js';
  *
  * Each message is declared once. Its type and its checked decoder follow from the schema, so a handler receives only
  * what has the declared form, also from a faulty region. Fields that a later release has added are ignored. So are
- * its notifications. Its requests fail with a transient error, because this process is about to be replaced.
+ * its new kinds of notifications. Its new kinds of requests fail with a transient error, because the upgrade will
+ * replace this process.
+ *
+ * An actor is one database of a region, and a stream is its events in one shard. Strong types have one leader per
+ * shard, as in Raft: an epoch is a term, `promised` is the highest epoch voted in, and decided means committed.
  */
 
 const shard = count(shardsMax - 1);
@@ -82,6 +86,7 @@ const replacementRecord = object({ actor, replaces: list(actor, actorsMax), sign
 const lastSeqs = list(pair(actor, count()), actorsMax * regionsMax);
 /** The databases of each region that an operator has removed. */
 const removed = list(pair(region, list(actor, actorsMax)), regionsMax);
+/** How often a database has renewed its leases. A restore sets the count back, which reveals the restore. */
 const renewals = object({ actor, count: count(), signature: text(100) });
 
 const streamHeads = list(object({ shard, actor, seq: count(), hash: text(64) }), actorsMax * shardsMax);
@@ -93,7 +98,7 @@ const bootstrap = { format: text(100), source: orNull(actor) };
 /** Entities of one shard to read from its leader. As many as a page of a list may have. */
 const shardRead = object({ shard, entities: list(object(entityFields), 1_000) });
 
-/** The size of the entity bounds the keys in a path. */
+/** The place of a conflict in an entity. The keys in a path need no limit, because the entity's size bounds them. */
 const place = object({ fieldKey: text(fieldKeyLengthMax), path: list(text(Infinity), eventDepthMax) });
 
 /** The value has field keys in place of names, because the two processes may run different releases. */
@@ -149,8 +154,9 @@ const mode = {
   mode: { mode: oneOf('eventual', 'strong', 'closing'), phase: count(), closed: list(region, 1_000) },
 };
 /**
- * The state of a shard in the database `actor`. `replacementRecords`: the databases that the regions use in place of earlier ones, its own
- * included.
+ * The state of a shard in the database `actor`. Despite its name, it is also the response to `remove`, `removal` and
+ * `give-up`. `isAccepted`: the replacement, removal or loss in question is recorded there. `replacementRecords`: the
+ * databases that the regions use in place of earlier ones, its own included.
  */
 const joined = {
   joined: {
@@ -174,6 +180,7 @@ export const requestRows = {
   /** Asks what a region stores of a shard. Any process reads that from the database, after the request arrived (PROTOCOL §1). */
   cursors: request({
     senders: 'peers',
+    // A field named `shard` would route the request to the owner.
     fields: { ofShard: shard },
     failover: 'at-once',
     /** `lastSeq` is the last event that `actor` created. `stalenessMillis` bounds the age of a read there, or is null if unknown. */
@@ -210,19 +217,23 @@ export const requestRows = {
     fields: { shard, stopped: optional(region) },
     response: leader,
   }),
-  /** Asks for a `ShardStatus`. */
+  /** Asks which leader and epochs the receiver knows for the shard. */
   status: request({
     senders: 'peers',
     fields: { shard },
     response: { status: { promised: epoch, decided: epoch, leader: orNull(region) } },
   }),
-  /** Asks the leader to pass the shard to another region. */
+  /**
+   * Asks the leader to pass the shard to another region. `force`: that region campaigns without waiting for the leader.
+   */
   handover: request({
     senders: 'peers',
     fields: { shard, to: region, force: flag },
     response: leader,
   }),
   /**
+   * Moves a type between eventual and strong in one shard, or aborts such a move.
+   *
    * `phase`: the phase of the type that the request was decided for. `mayForward`: the receiver may forward the request to the
    * leader's region.
    */
@@ -259,8 +270,9 @@ export const requestRows = {
 
   // Escrow
   /**
-   * Asks for escrow of a bounded counter. Waiting commands `need` some units, and the sender would `want` more. Beyond `need`, the
-   * receiver keeps half of its escrow. A retry has the same `mutationId`, and transfers nothing twice.
+   * Asks for escrow: a share of a bounded counter, which a region can use without coordination. Waiting commands `need`
+   * some units, and the sender would `want` more. Beyond `need`, the receiver keeps half of its escrow. A retry has the
+   * same `mutationId`, and transfers nothing twice.
    */
   escrow: request({
     senders: 'peers',
@@ -332,7 +344,7 @@ export const requestRows = {
     fields: { shard, region, actors: list(actor, actorsMax) },
     response: joined,
   }),
-  /** Asks whether the receiver has removed a region too. */
+  /** Asks whether the receiver has removed a region too, and which of its databases and events it knows. */
   removal: request({
     senders: 'peers',
     fields: { shard, region },
@@ -344,7 +356,10 @@ export const requestRows = {
     fields: { shard, actor },
     response: joined,
   }),
-  /** The steps of a region that bootstraps its database, see `BootstrapStage`. `heads`: how far it has the streams. */
+  /**
+   * Asks for a page of events. With this request and the next three, an empty database copies that of the receiver (see
+   * `BootstrapStage`). `heads`: the last event that the sender has of each stream.
+   */
   'bootstrap-events': request({
     senders: 'peers',
     fields: { ...bootstrap, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
@@ -367,7 +382,7 @@ export const requestRows = {
     copiesDatabase: true,
     response: { snapshot: { id: text(200), rows: count() } },
   }),
-  /** `offset`: the characters of this page that it has. */
+  /** Asks for a page of the other tables. A large page comes in pieces, and `offset` counts the characters received. */
   'bootstrap-tables': request({
     senders: 'peers',
     fields: { ...bootstrap, snapshot: text(200), after: orNull(opaque), offset: count() },
@@ -462,7 +477,7 @@ const localMessage = variants({
   /** The sender has released shards, or taken some over. */
   moved: {},
   request: { request: anyRequest },
-  /** A command for the owner of its shard. */
+  /** A command for the owner of its shard. `failsFast`: it fails early if a majority is known to be out of reach. */
   command: { command: preparedCommand, waitMillis, failsFast: flag },
   /** Asks for the response `report`. */
   report: {},

@@ -11,20 +11,24 @@ import { notificationRows, requestRows, type Notification, type Request } from '
 
 type PeerCall = Request['kind'] | 'fetch';
 
+/** A fetch of events has no row in `messages.ts`, because events travel as bytes. So its rule is added here. */
 const callRules: Readonly<Record<PeerCall, RequestRules>> = { ...requestRows, fetch: { senders: 'peers' } };
 const messageRules: Readonly<Record<(Request | Notification)['kind'], SenderRules>> = {
   ...requestRows,
   ...notificationRows,
 };
 
-/** A bootstrap has thousands of requests. */
+/** Equal calls of a region are audited once in this interval, because a bootstrap has thousands of requests. */
 const auditIntervalMillis = 60_000;
 
 /**
  * Checks the sender of each message against its row in `messages.ts`.
  *
- * A valid key is not enough: that of a closed region stays in the settings, for its
- * events. A removed region can copy the database while it is a peer, because its new database needs that to join.
+ * The transport has checked the sender's key, but that is not enough. The key of a region that has left the deployment
+ * stays in the settings, to verify its old events. So most messages also require a sender in `ATOLL_PEERS`.
+ *
+ * A removed region is one that an operator has given up as lost. While it is in `ATOLL_PEERS`, it can still copy the
+ * database, because its new database needs that to join.
  */
 export class PeerAccess {
   /** The time of the last audit record, by region, role and call. */
@@ -72,6 +76,7 @@ export class PeerAccess {
   }
 
   /**
+   * Rejects a region that is not a peer, unless the row permits any region.
    * Audits rejections, copies of the database, and all calls of a removed region, also the one that ends its removal.
    *
    * @throws OperatingError permission_denied
@@ -89,6 +94,9 @@ export class PeerAccess {
   }
 
   /**
+   * Serves a fetch of events with `read`, unless the caller was removed. Events after a removal can rely on it, for
+   * example by spending the removed region's escrow. They must not be merged with that region's lost events.
+   *
    * A removed region gets events only to compare them with its own, before it joins. The caller states that purpose, so this
    * protects a correct region and is no access control.
    *
@@ -109,7 +117,8 @@ export class PeerAccess {
     };
     rejectIfRemoved(this.owners.ownerOf(shard));
     const events = await read();
-    // `owners` can be outdated. The database stores a removal before the events that rely on it.
+    // `owners` is a cache, and can miss a new removal. The database stores a removal before the events that rely on it,
+    // so a check there after the read covers all events that were read.
     rejectIfRemoved((await this.context.log.ownership.owners()).find((owner) => owner.shard === shard));
     return events;
   }

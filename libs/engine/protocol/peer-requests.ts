@@ -32,7 +32,7 @@ export class PeerRequests {
   /**
    * Sends a request to one region, and returns the response that its row declares.
    *
-   * @throws PeerUnavailable if there is none in `millisMax`
+   * @throws PeerUnavailable if there is none in `millisMax`, or it has the wrong kind or is from another region
    * @throws OperatingError the error that the region responded with, unless the row has `failover`
    */
   async send<R extends Request>(
@@ -47,9 +47,11 @@ export class PeerRequests {
     try {
       response = decodeResponse(payload, hashing);
     } catch (error) {
+      // With `failover`, an error is the failure of one process, and not the decision of the region.
       if (!failover || !(error instanceof OperatingError)) throw error;
       throw new PeerUnavailable(`${region}: ${error.message}`, { cause: error });
     }
+    // `actor` is the responding database. A region must not vote or report in the name of another region.
     if ('actor' in response && regionOf(response.actor ?? region) !== region)
       throw new PeerUnavailable(`${region} responded as ${response.actor}`);
     const { kind } = response;
@@ -61,7 +63,7 @@ export class PeerRequests {
 
   /**
    * Sends a request to all other regions at once. Resolves when `onResponse` returns true, or when every region has
-   * responded or failed.
+   * responded or failed. The other requests are not cancelled, so `onResponse` can still be called afterwards.
    */
   sendToAll<R extends Request>(
     request: R,

@@ -19,7 +19,7 @@ import type { LargeEntity } from '../shard/large-entities.js';
 import type { StoppedStream } from '../shard/shard-state.js';
 import { actor } from './command-codec.js';
 
-/** A count is `null` while it is unknown. */
+/** The replication between this region and one other, as one process sees it. A count is `null` while it is unknown. */
 export interface LinkStatus {
   readonly region: string;
   /** Whether an operator has removed the other region in a shard, which then ignores its heartbeats. */
@@ -46,7 +46,7 @@ export type Fork = { readonly shard: number; readonly dot: Dot } &
     | { readonly kind: 'other-event'; readonly region: string }
     /** This region has applied a strong event that the decided log excludes. */
     | { readonly kind: 'applied-discarded' }
-    /** The epoch of this term start has a second one. */
+    /** Two leaders have begun a term in the same epoch. `dot` is the first event of one of these terms. */
     | { readonly kind: 'two-leaders' }
   );
 
@@ -56,7 +56,7 @@ export interface ProcessReport {
   readonly uptimeMillis: number;
   /** The shards whose lease it holds. */
   readonly owned: readonly number[];
-  /** Why it stores no writes. */
+  /** Why the process stores no writes, or `null` if it does. */
   readonly problem: string | null;
   /** True while the local Kafka cluster cannot be read; `null` while the process does not replicate, or has just started. */
   readonly isolated: boolean | null;
@@ -65,6 +65,7 @@ export interface ProcessReport {
    * the process accepts no writes.
    */
   readonly clock: ClockCheck;
+  /** The number of stored events that wait to be applied, for example for an earlier event. */
   readonly pending: number;
   readonly quarantined: number;
   /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
@@ -87,6 +88,7 @@ const number = custom('a number', {
   read: (json) => (typeof json === 'number' ? json : undefined),
 });
 
+/** `orNull` decodes a JSON null as `undefined`. This codec keeps it as `null`, which the report uses. */
 function nullable<T>(codec: Codec<T>): Codec<T | null> {
   return mapped(orNull(codec), {
     write: (value: T | null) => value ?? undefined,

@@ -41,7 +41,7 @@ export interface ShardHandler<Kind extends Request['kind']> {
   readonly authorize?: (request: RequestOf<Kind>) => void;
   /**
    * The action of an operator that another region performs with this request. It is audited here too, because the audit of that
-   * region may be missing if it was taken over. `undefined` for the steps of a protocol.
+   * region may be missing if an attacker controls it. `undefined` for the steps of a protocol.
    */
   readonly action?: (request: RequestOf<Kind>) => Omit<OperatorAction, 'dryRun'> | undefined;
 }
@@ -102,6 +102,7 @@ export class RequestRouter {
       if (!(error instanceof OperatingError)) throw error;
       return encodeRejection(error, hashing);
     }
+    // An encoded rejection is a successful call for the transport. Only a thrown error lets it use another process.
     if (requestRows[request.kind].failover) return encodeResponse(await this.serve(region, request), hashing);
     return this.respond(() => this.serve(region, request));
   }
@@ -130,6 +131,7 @@ export class RequestRouter {
   /** Handles a request that another process of this region relays. An error is part of the response. */
   handleRelayed(request: Request): Promise<Uint8Array> {
     return this.respond(() => {
+      // A request is not forwarded twice, because processes that disagree about the owner would pass it in a circle.
       if ('shard' in request) return this.execute(request);
       const { serveRelayed } = regionHandler(this.parts.table, request.kind);
       if (serveRelayed) return serveRelayed(request);
@@ -180,6 +182,7 @@ export class RequestRouter {
     const { owners, processRequests } = this.parts;
     const address = owners.addressOf(request.shard);
     try {
+      // A process that hangs keeps its connections open, so the wait ends when it loses its lease.
       return await owners.whileLeased(address, processRequests.send(address, { kind: 'request', request }));
     } catch (error) {
       if (!(error instanceof PeerUnavailable)) throw error;
@@ -195,6 +198,8 @@ export class RequestRouter {
       return encodeResponse(await work(), hashing);
     } catch (error) {
       if (error instanceof OperatingError) return encodeRejection(error, hashing);
+      // The handler has called a further region, usually the leader. `PeerUnavailable` has no error code, so it is sent
+      // as an error that the sender can retry.
       if (error instanceof PeerUnavailable)
         return encodeRejection(
           new OperatingError('not_leader', 'the leader of the shard does not respond'),

@@ -16,7 +16,14 @@ import { causes } from '../ports/verification.js';
 import { actor, entityFields } from './command-codec.js';
 import { request } from './message-rows.js';
 
-/* The messages of a verification (PROTOCOL §18). None of them changes anything in the region that receives it. */
+/*
+ * The messages of a verification, which compares the entities of all regions (PROTOCOL §18). None of them changes data
+ * in the region that receives it.
+ *
+ * Writes continue meanwhile, so regions are compared at a cut: the events that all have applied (`applied`). They hash
+ * ranges of entities (`digests`), and replay the suspects, whose hashes differ (`examine`). A repair copies correct
+ * data with `logged` and `base-snapshot`.
+ */
 
 /** Entities that one response covers. */
 export const rangeEntitiesMax = 8_192;
@@ -38,11 +45,14 @@ const cut = mapped(pair(list(actor, actorsMax), list(list(count(), actorsMax), s
     ),
 });
 
-/** An id, or the first text after it. */
+/** A bound of a range of ids. It can be an id with one more character, which means "right after this id". */
 export const idBound = text(entityIdLengthMax + 1);
 export const logPlace = object({ shard: count(shardsMax), actor: text(200), seq: count() });
 const digest = text(64);
-/** `rules` is a digest of the rules by which the sender computes states of the type. */
+/**
+ * `rules` is a digest of the sender's storage format and options of the type. With other rules, equal events give other
+ * states, so the receiver rejects the request.
+ */
 const comparison = { type: entityFields.type, rules: digest, cut };
 
 /** An event or a base snapshot. */
@@ -52,15 +62,16 @@ const stored = { stored: { text: optional(storedText) } };
 
 /** These rows are part of the table in `messages.ts`. */
 export const verificationRequests = {
-  /** Asks for the applied cursors. */
+  /** Asks which events the region has applied. The cut is the intersection of all responses. */
   applied: request({
     senders: 'peers',
     fields: {},
     response: { applied: { cut } },
   }),
   /**
-   * Asks for digests of the ids from `from` on and before `to`. Each level divides the buckets of the level before, of which only
-   * those in `within` are read.
+   * Asks for digests of the entities with ids from `from` on and before `to`. As in a Merkle tree, level 0 has one
+   * digest, each further level has smaller buckets, and level 3 has single entities. Only the buckets in `within` are
+   * read, which differed at the level before.
    */
   digests: request({
     senders: 'peers',
@@ -88,7 +99,8 @@ export const verificationRequests = {
     fields: { ...comparison, ids: list(entityFields.id, suspectsMax) },
     /**
      * The first entities of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why.
-     * `mayPass`: perhaps not at a later cut. `unproven`: events of the entity that no chain of hashes confirms.
+     * `mayPass`: the problem is temporary, so a later cut can solve it. `unproven`: events of the entity that no chain
+     * of hashes confirms.
      */
     response: {
       examined: {

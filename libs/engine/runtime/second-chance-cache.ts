@@ -97,7 +97,11 @@ export class SecondChanceCache<T extends CacheEntry> {
     return slot;
   }
 
-  /** Evicts entries until the limit holds. The newest entry stays, even if it is larger than the limit. */
+  /**
+   * Evicts entries until the limit holds or only one is left, which may be larger than the limit.
+   *
+   * @param newest the slot that `set` has just written, which is never evicted. `resize` protects no slot
+   */
   private makeRoom(newest?: Slot<T>): void {
     while (this.hand && this.bytesKept > this.bytesMax && this.slots.size > 1) {
       const slot = this.hand;

@@ -47,7 +47,10 @@ export class BackgroundVerification implements Runnable {
     void this.run();
   }
 
-  /** Does not wait for a step: it only reads, and can wait long for a silent region. */
+  /**
+   * Does not wait for a step, which can wait long for a silent region. A step writes only its results and its position,
+   * each by compare-and-set. If it is interrupted, the next owner repeats it.
+   */
   stop(): void {
     this.isStopping = true;
     this.wake.notify();

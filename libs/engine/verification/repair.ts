@@ -32,7 +32,7 @@ export interface RepairParts extends AskedRegionsParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
 
-/** Events that one repair restores. If more are missing, the database has to be replaced. */
+/** The most events that one repair restores. It is then rejected, but they stay restored, so a retry continues. */
 const restoredMax = 256;
 
 /** The repair cannot prove that its result would be correct. */
@@ -112,6 +112,8 @@ export class Repair {
     const { context, regions, request } = this;
     const type = typeNamed(entity.type, context.userTypes);
     const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
+    // Writes continue during a repair, so the latest states of the regions can differ. They are compared at a cut: the
+    // events that all responding regions have applied.
     await regions.takeCut();
     const about = regions.about(type);
     const checks = await EntityChecks.at(context, this.parts.entityLog, about);
@@ -167,8 +169,11 @@ export class Repair {
     if (this.regions.others.length === 0) return !hasMissingEvent && own.cause !== 'result';
     const replayed = others.filter(({ replay }) => replay !== undefined);
     const agreeing = replayed.filter(({ replay }) => replay === own.replay);
+    // `causeOf` counts the majority: it returns `result` unless more than half of all replays equal this region's.
     if (isProven) return agreeing.length > 0 && causeOf(own, [own, ...others]) !== 'result';
-    // All regions may be missing the event that the row names. Only a correct row shows that it never existed.
+    // The version vector in a row refers to the entity's last events. If such an event is not in the log, either the
+    // event is lost, or the row is damaged and the event never existed. Equal replays do not decide that, because all
+    // regions may have lost it. So a witness is needed: an agreeing region whose row equals its replay (no `cause`).
     const hasWitness = agreeing.some(({ cause }) => !hasMissingEvent || cause === undefined);
     return hasWitness && agreeing.length === replayed.length && own.cause !== 'result';
   }

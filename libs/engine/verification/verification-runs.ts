@@ -213,8 +213,11 @@ function resultsAfter(
 ): Results {
   const findings = run.named.length;
   const isComplete = !run.position && run.isComplete;
+  // A run that began before the last finding may have passed that entity while it was correct, so it must not clear the
+  // counts. A run with findings has moved `foundMillis` past its own start, so it is exempt. It may drop the findings
+  // of a concurrent run, but its own keep the total above 0.
   const isLater = findings > 0 || run.beganMillis >= before.foundMillis;
-  // Only a run that would have found the earlier differences may lower their counts.
+  // Only a complete run may lower the counts, and only a deep one if a deep run has found differences.
   const isReplacing = isComplete && isLater && (isDeep || !before.needsDeepRun);
   const counts = { ...run.differences };
   if (!isReplacing)

@@ -51,7 +51,10 @@ export interface DatabaseBootstrapParts {
   readonly restart: () => void;
 }
 
-/** The time limit for one page. A page takes this long at 100 kB a second. The source keeps a snapshot for longer. */
+/**
+ * The time limit for one request. A full response takes this long at 100 kB a second, and a larger page takes several
+ * requests. The source keeps a snapshot for longer.
+ */
 const pageMillisMax = 45_000;
 const questionMillisMax = 2_000;
 /** A process takes over when no other one has stored a step for so many leases. */
@@ -247,9 +250,13 @@ export class DatabaseBootstrap {
   }
 
   /**
-   * Chooses the region to copy from: one that has joined, if possible. Otherwise it chooses the one that has compacted
-   * most: after a restore of all other regions, they join only together with this region. Each call tries another
-   * region.
+   * Chooses the region to copy from. Successive calls take the suitable regions in turn.
+   *
+   * After the copy, this database must join: every other region that is not removed must accept it, and it must fetch
+   * the events that they store. A region that has joined has done that already, so it is the best source.
+   *
+   * If all other regions were restored, none can join before this region does. The source is then the one that has
+   * compacted most. A copy of an older backup could be missing compacted events, which cannot be fetched.
    *
    * @throws OperatingError unavailable
    */
@@ -257,6 +264,8 @@ export class DatabaseBootstrap {
     const responses = await this.askAll();
     const running = [...responses].filter(([, { isStopped }]) => isStopped !== true);
     const joined = running.filter(([, { isJoining }]) => isJoining !== true);
+    // A bootstrap begins because some region has compacted events. If all responses count 0, that region is silent. The
+    // minimum of 1 then matches no region, so the bootstrap waits. It also waits if only a stopped region has the most.
     const compactedMost = Math.max(1, ...[...responses.values()].map(countCompacted));
     const usable =
       joined.length > 0 ? joined : running.filter(([, one]) => countCompacted(one) === compactedMost);
@@ -269,7 +278,10 @@ export class DatabaseBootstrap {
     );
   }
 
-  /** Whether the source will not return. The join waits for any other region anyway. */
+  /**
+   * Whether the source will not return: it is no longer configured, or it is silent and removed. A source that is only
+   * silent is awaited, because the join after the copy needs its response anyway.
+   */
   private async isGone(region: string): Promise<boolean> {
     if (!this.parts.regions.includes(region)) return true;
     const responses = await this.askAll();
@@ -290,6 +302,7 @@ export class DatabaseBootstrap {
   }
 }
 
+/** Measures how far a region has compacted: the sum of the last compacted sequence numbers of its streams. */
 function countCompacted({ compacted = [] }: DatabaseResponse): number {
   return compacted.reduce((sum, { seq }) => sum + seq, 0);
 }

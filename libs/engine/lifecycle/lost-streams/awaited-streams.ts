@@ -26,6 +26,11 @@ const awaitedActorsMax = 100;
  * database, it would wait for ever. This class finds the former databases (actors) that pending events have awaited for
  * 10 s, and asks `LostStreams` to give them up.
  *
+ * Giving up records that the actor has no events in the shard. A pending write to the same entity as a lost event is
+ * then discarded, and a causal write to another entity is applied without it. Safety does not depend on the 10 s:
+ * `LostStreams` acts only if all remaining regions confirm that they have no event of the actor, and will take none
+ * from Kafka. If that database is found later, it stops like a removed one.
+ *
  * It keeps running after this region has joined, because such an event can arrive from a region that joins later.
  */
 export class AwaitedStreams {
@@ -55,8 +60,11 @@ export class AwaitedStreams {
   }
 
   /**
-   * Warns the operator if a batch has discarded a former leader's strong writes, because a part of the log was lost.
-   * The next election discards such events, so nothing has to be given up for them.
+   * Warns the operator of each lost term that a batch has noticed. A term is the part of the strong log that one leader
+   * wrote. It is lost if a later leader continues without even its first entry, although that was decided. This happens
+   * only after databases have lost commits.
+   *
+   * The election has already discarded the writes of that term, so nothing has to be given up for them.
    */
   private reportLostTerms(): void {
     const { waits, ownedShards } = this.parts;

@@ -60,7 +60,10 @@ export interface CompactionStore {
    */
   compactEvents(owner: OwnedShard, changes: readonly BaseSnapshotChange[]): Promise<number>;
   /**
-   * Deletes the discarded events of a type or of one entity within a vector.
+   * Deletes the discarded events of a type or of one entity that `upTo` includes.
+   *
+   * A discarded event is stored but never applied: a new leader has continued without it, or it follows a lost event.
+   * So no base snapshot has to replace it.
    *
    * @returns their number
    */
