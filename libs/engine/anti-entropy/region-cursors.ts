@@ -15,7 +15,7 @@ import {
 } from '../shard/shard-state.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
 import { SingleFlight } from '../runtime/single-flight.js';
-import { isStorageError } from '../runtime/errors.js';
+import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { CursorReading, KnownCursors } from './known-cursors.js';
 import type { Staleness } from './staleness.js';
@@ -170,6 +170,16 @@ export class RegionCursors {
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
+  }
+
+  /**
+   * Like `readOthers`, for a caller that must not continue with earlier cursors.
+   *
+   * @throws OperatingError unavailable
+   */
+  async requireOthers(): Promise<void> {
+    if (this.parts.ownedShards.count < this.context.log.identity.shards)
+      await mapStorageErrors(() => this.readCommitted());
   }
 
   private async read(): Promise<CursorReading> {

@@ -2,9 +2,10 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import { covers, includes } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
-import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import { vectorOf, type RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CallOptions } from '../ports/commands.js';
 import type { Sessions } from '../reads/sessions.js';
+import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface BarrierState {
@@ -40,11 +41,17 @@ export class Barriers {
     private readonly parts: BarriersParts,
   ) {}
 
-  /** A token that covers everything stored in this region now. */
+  /**
+   * A token that covers everything stored in this region now. All cursors come from the database, because this process
+   * may not know yet that it has lost a shard.
+   *
+   * @throws OperatingError unavailable
+   */
   async create(): Promise<string> {
     const { sessions, cursors } = this.parts;
-    await cursors.readOthers(0);
-    return sessions.signPosition(cursors.all('stored'));
+    const { shards } = await mapStorageErrors(() => cursors.readCommitted());
+    const stored = [...shards].map(([shard, rows]) => [shard, vectorOf(rows, 'stored')] as const);
+    return sessions.signPosition(new Map(stored.filter(([, vector]) => vector.size > 0)));
   }
 
   /** Returns a position from which a feed delivers every change that a later read in this region does not show. */

@@ -79,3 +79,13 @@ it('delivers a causal write whose dependency was lost with its database', async 
   await world.run(written);
   expect(await catchUp(world, 'beginning')).toMatchObject([{ entity: { id: 'a' } }]);
 });
+
+it('does not start from now while the cursors of a peer process cannot be read', async () => {
+  const world = await MemoryWorld.started({ regions: ['us'], regionsWithTwoProcesses: ['us'] });
+  await world.clock.advance(10_000);
+  world.stoppedDatabases.add('us');
+  const feed = world.region('us').feeds.follow({}, async () => undefined);
+  await expect(world.run(Promise.race([feed.started, feed.ended]))).rejects.toMatchObject({
+    code: 'unavailable',
+  });
+});
