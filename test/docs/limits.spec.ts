@@ -70,6 +70,7 @@ const constants: Readonly<Record<string, string>> = {
   'Processes of a region': 'engine/anti-entropy/heartbeat-sender processesPerRegionMax',
   'Clock skew between regions': 'core/clocks/hybrid-timestamp driftMillisMax',
   'Queued commands of a process': 'engine/ports/limits commandQueueMax',
+  'Remembered damaged entities': 'engine/entity-log/faulty-entities rememberedFaultsMax',
   'Damaged entities in the status': 'engine/entity-log/faulty-entities faultyEntitiesMax',
   'Events of one repair': 'engine/verification/repair restoredMax',
 };

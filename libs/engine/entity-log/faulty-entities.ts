@@ -7,6 +7,10 @@ import { errorOf, type LogFault } from './read-failures.js';
 
 /** The status of a process names so many entities (INV-15). A verification lists the others. */
 export const faultyEntitiesMax = 20;
+/** Bounds the memory for faults (INV-15). */
+export const rememberedFaultsMax = 10_000;
+/** Each check of an entity reads the database, so the entities take turns. */
+const checkedAtOnce = 20;
 const checkMillis = 5_000;
 
 const remedies = {
@@ -19,9 +23,15 @@ interface Subject {
   readonly shard: number;
 }
 
-/** Shows in the status the entities whose log could not be read. It checks them regularly, because another process may repair them. */
+/**
+ * Remembers the entities whose log could not be read, and shows some of them in the status. It checks them regularly,
+ * because another process may repair them.
+ */
 export class FaultyEntities {
+  /** In the order of their next check. */
   private readonly faults = new Map<string, Subject & { readonly fault: LogFault }>();
+  /** The keys of the faults that are in the status. */
+  private readonly shown = new Set<string>();
   private readonly checks: Interval;
 
   constructor(
@@ -38,12 +48,12 @@ export class FaultyEntities {
 
   async stop(): Promise<void> {
     await this.checks.stop();
-    for (const key of this.faults.keys()) this.drop(key);
+    this.faults.clear();
+    for (const key of this.shown) this.drop(key);
   }
 
   /**
-   * Adds the entity to the status. If the list is full, the fault is not remembered, so `rejectWrongRow` and
-   * `onRepaired` do not apply to it.
+   * Remembers the fault. If there is no room for it, the status warns until all remembered faults are repaired.
    *
    * @returns the fault
    */
@@ -51,11 +61,15 @@ export class FaultyEntities {
     const { telemetry } = this.context;
     const key = entityKey(entity);
     if (fault.kind === 'damaged') telemetry.count('log_gaps_total');
-    if (!this.faults.has(key) && this.faults.size === faultyEntitiesMax) return fault;
-    this.faults.set(key, { entity, shard, fault });
-    telemetry.report(`log of ${key}`, [
-      { subject: 'log', severity: 'error', problem: fault.detail, remedy: remedies[fault.kind] },
-    ]);
+    if (this.faults.has(key) || this.faults.size < rememberedFaultsMax) {
+      this.faults.set(key, { entity, shard, fault });
+      this.show(key, fault);
+    } else {
+      const problem = 'This process cannot remember all damaged entities. Reads may return wrong rows';
+      telemetry.report('faulty entities', [
+        { subject: 'log', severity: 'error', problem, remedy: remedies[fault.kind] },
+      ]);
+    }
     return fault;
   }
 
@@ -70,9 +84,20 @@ export class FaultyEntities {
     if (fault?.wrongVersion && compare(fault.wrongVersion, version) === 'equal') throw errorOf(fault);
   }
 
-  async dropRepaired(): Promise<void> {
+  /**
+   * Checks the entities whose turn it is, and forgets the repaired ones.
+   *
+   * @param first an entity to check before its turn
+   */
+  async dropRepaired(first?: EntityRef): Promise<void> {
+    const due = [...this.faults.keys()].slice(0, checkedAtOnce);
     try {
-      for (const [key, faulty] of [...this.faults]) {
+      for (const key of new Set(first ? [entityKey(first), ...due] : due)) {
+        const faulty = this.faults.get(key);
+        if (!faulty) continue;
+        // Move it to the end of the order.
+        this.faults.delete(key);
+        this.faults.set(key, faulty);
         const isRepaired = !(await this.hasFault(faulty, faulty.fault));
         // A read may have found another fault meanwhile.
         if (!isRepaired || this.faults.get(key) !== faulty) continue;
@@ -85,8 +110,20 @@ export class FaultyEntities {
     }
   }
 
+  private show(key: string, fault: LogFault): void {
+    if (!this.shown.has(key) && this.shown.size === faultyEntitiesMax) return;
+    this.shown.add(key);
+    this.context.telemetry.report(`log of ${key}`, [
+      { subject: 'log', severity: 'error', problem: fault.detail, remedy: remedies[fault.kind] },
+    ]);
+  }
+
   private drop(key: string): void {
+    const { telemetry } = this.context;
     this.faults.delete(key);
-    this.context.telemetry.report(`log of ${key}`, []);
+    if (this.faults.size === 0) telemetry.report('faulty entities', []);
+    if (!this.shown.delete(key)) return;
+    telemetry.report(`log of ${key}`, []);
+    for (const [next, { fault }] of this.faults) if (!this.shown.has(next)) return this.show(next, fault);
   }
 }

@@ -50,11 +50,12 @@ export class EntityRebuilds {
    */
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
     const { ownedShards, workQueue, receiver, entityLog } = this.parts;
+    const entity = { type: request.type, id: request.id };
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
     // Events may wait for what the damaged row was missing, or could not be stored because it was unreadable.
-    workQueue.replay(shard.shard, { type: request.type, id: request.id });
+    workQueue.replay(shard.shard, entity);
     if (ownedShards.stateOf(shard.shard) === shard) receiver.resumeRejected(shard);
-    await entityLog.faulty.dropRepaired();
+    await entityLog.faulty.dropRepaired(entity);
   }
 
   private async replace(

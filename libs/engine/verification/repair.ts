@@ -89,7 +89,7 @@ export class Repair {
       for (const place of places) await repair.restore(place);
       const isRebuilt = hasRow && (await repair.repairEntity(entity));
       if (repair.unrestored !== undefined) throw new RepairRejected(repair.unrestored);
-      await parts.entityLog.faulty.dropRepaired();
+      await parts.entityLog.faulty.dropRepaired(entity);
       const { size } = repair.restored;
       const state = !isRebuilt && size === 0 ? 'sound' : dryRun ? 'repairable' : 'repaired';
       return { state, events: size, reason: undefined };
