@@ -84,6 +84,20 @@ it('gives no events to a region with an incompatible version', async () => {
   await expect(world.run(handlers.fetch(range))).rejects.toThrow('protocol version 101');
 });
 
+it('fails a call with failover from an incompatible version, so that an upgraded process can answer it', async () => {
+  const { world, handlers } = await started();
+  for (const request of [requests.cursors, requests.escrow]) {
+    const payload = inNameOf('newer', encodeRequest(request, testHashing));
+    await expect(world.run(handlers.request('newer', payload))).rejects.toThrow('protocol version 101');
+  }
+});
+
+it('explains an unreadable request with the incompatible version of its sender', async () => {
+  const { world, handlers } = await started();
+  const response = await world.run(handlers.request('newer', Buffer.from('{"kind":"status"}')));
+  expect(() => decodeResponse(response, testHashing)).toThrow('protocol version 101');
+});
+
 it('rejects a heartbeat whose region or actor alone is that of another region', async () => {
   const { handlers } = await started();
   for (const fault of [{ region: 'ap' }, { actor: 'ap~1' }]) {

@@ -95,12 +95,13 @@ export class RequestRouter {
     const { hashing } = this.context;
     let request: Request;
     try {
-      // The version is checked first, because it explains a request that cannot be read.
-      this.parts.peerAccess.checkVersion(region);
       request = decodeRequest(payload, hashing);
     } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      return encodeRejection(error, hashing);
+      return this.respond(() => {
+        // An incompatible version explains better why the request cannot be read.
+        this.parts.peerAccess.checkVersion(region);
+        throw error;
+      });
     }
     // An encoded rejection is a successful call for the transport. Only a thrown error lets it use another process.
     if (requestRows[request.kind].failover) return encodeResponse(await this.serve(region, request), hashing);
@@ -153,6 +154,7 @@ export class RequestRouter {
   private serve(region: string, request: Request): Promise<Response> {
     const { clock, telemetry } = this.context;
     const { table, peerAccess } = this.parts;
+    peerAccess.checkVersion(region);
     peerAccess.admit(region, request.kind);
     if (!('shard' in request)) {
       peerAccess.authorize(region, request);

@@ -155,17 +155,11 @@ export class AckTracker {
    */
   private async readStored(region: string, shard: number, actor: Actor): Promise<number> {
     const { timing, log } = this.context;
-    if (region !== log.identity.region)
-      return seqOf(
-        (
-          await this.parts.requests.send(
-            region,
-            { kind: 'cursors', ofShard: shard },
-            timing.ackRequestMillisMax,
-          )
-        ).stored,
-        actor,
-      );
+    if (region !== log.identity.region) {
+      const request = { kind: 'cursors', ofShard: shard } as const;
+      const { stored } = await this.parts.requests.send(region, request, timing.ackRequestMillisMax);
+      return seqOf(stored, actor);
+    }
     const rows = (await log.shards.cursors()).get(shard) ?? [];
     return rows.find((row) => row.actor === actor)?.stored ?? 0;
   }
