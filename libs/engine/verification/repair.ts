@@ -240,7 +240,7 @@ export class Repair {
 
   private async store(stored: StoredEvent): Promise<void> {
     if (this.restored.size === restoredMax)
-      throw new RepairRejected(`more than ${restoredMax} events are damaged; retry the repair`);
+      throw new RepairRejected(`more than ${restoredMax} events are damaged; retry the repair with --apply`);
     if (!this.request.dryRun) await this.context.log.verification.restoreEvent(stored);
     this.restored.add(`${stored.event.shard} ${dotKey(stored.event.dot)}`);
   }
