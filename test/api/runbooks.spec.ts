@@ -10,6 +10,7 @@ import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.
 useFastClock();
 
 const token = 'a-token-of-an-operator';
+const cleanup = { token: 'a-token-of-a-faulty-job', role: 'admin', name: 'cleanup' } as const;
 /** "Not complete yet: retry the command later". */
 const retryLater = 5;
 
@@ -21,21 +22,35 @@ for (const path of trackedFiles().filter((file) => /^docs\/operating\/runbooks\/
 let servers: MemoryApiServers;
 let urls: Readonly<Record<'us' | 'eu', string>>;
 let conflict: Conflict;
+let beforeMistake: string;
 
 beforeAll(async () => {
-  servers = await MemoryApiServers.started([{ token, role: 'admin', name: 'operator' }], {
+  servers = await MemoryApiServers.started([{ token, role: 'admin', name: 'operator' }, cleanup], {
     us: tour,
     eu: tour,
   });
   urls = { us: (await servers.listen('us')).base, eu: (await servers.listen('eu')).base };
   vi.stubEnv('ATOLL_ENDPOINTS', `us=${urls.us};eu=${urls.eu}`);
   vi.stubEnv('ATOLL_TOKEN', token);
+  beforeMistake = new Date(Date.now() - 1_000).toISOString();
+  await makeMistake();
   conflict = await createConflict();
 }, apiServerStartMillisMax);
 afterAll(async () => {
   vi.unstubAllEnvs();
   await servers?.stop();
 }, apiServerStartMillisMax);
+
+/** Writes the change that the runbook undoes. An undo that matches nothing fails. */
+async function makeMistake(): Promise<void> {
+  const us = createRegionClient({ region: 'us', url: urls.us, token: cleanup.token });
+  try {
+    const operations = [{ field: 'coupon', op: 'set', value: 'WRONG' } as const];
+    await us.change({ type: 'cart', id: 'mistake' }, { operations }, { mutationId: randomUUID() });
+  } finally {
+    us.close();
+  }
+}
 
 async function createConflict(): Promise<Conflict> {
   const [us, eu] = (['us', 'eu'] as const).map((region) =>
@@ -75,6 +90,7 @@ describe('a command of the runbooks succeeds:', () => {
     const line = command
       .replace('DOT', conflict.sides[1]!.dot)
       .replace('VERSION', conflict.version!)
+      .replace(/--since \S+ --until \S+/, `--since ${beforeMistake} --until ${new Date().toISOString()}`)
       .replace('TIME', new Date().toISOString())
       .replace(/https:\/\/(us|eu)\.example\.org/, (_url, region: 'us' | 'eu') => urls[region]);
     const [program, ...args] = line.split(/\s+/);
