@@ -69,13 +69,10 @@ const side = z
       description:
         'Only for an update, and only where `removed` is present: the entity before the delete reached its region. Null if unknown',
     }),
-    undeclared: z
-      .array(z.string())
-      .optional()
-      .meta({
-        description:
-          'Only at `*`: the fields that a restore of this side leaves out, because the release does not declare them',
-      }),
+    undeclared: z.array(z.string()).optional().meta({
+      description:
+        'Only at `*`: the fields that a restore of this side leaves out, because the release does not declare them',
+    }),
   })
   .meta({ id: 'ConflictSide' });
 
