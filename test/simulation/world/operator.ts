@@ -174,7 +174,10 @@ export class Operator {
   private async attend(region: string, random: SeededRandom): Promise<void> {
     const process = this.world.anyProcess(region);
     if (!process) return;
-    if (this.world.observer.isForked) await this.writeAwaitedEntities(region);
+    if (this.world.observer.isForked) {
+      await this.writeAwaitedEntities(region);
+      await this.repeatLostMoves(region, random);
+    }
     const rejection = process.engine.process.lifecycle.rejection;
     if (rejection?.code === 'database_replaced') return this.join(region, random);
     if (rejection?.message.includes('Start the region with an empty database')) return this.rebuild(region);
@@ -200,6 +203,20 @@ export class Operator {
     const goesBack = back.length > 0 && (operation === 'close-region' || random.chance(0.5));
     this.world.tally(`unfinished ${operation}, ${goesBack ? 'back' : 'forward'}`);
     for (const step of goesBack ? back : forward) await this.take(step, region, random);
+  }
+
+  /** Step 4 of the runbook atoll-fork. The operator does not remember the direction of the move, and tries both in time. */
+  private async repeatLostMoves(region: string, random: SeededRandom): Promise<void> {
+    const { world } = this;
+    for (const row of world
+      .database(region)
+      .memory.shards.flatMap(({ unapplied }) => [...unapplied.values()])) {
+      if (causeOf(row)?.kind !== 'type_moving') continue;
+      const name = `move ${entityKey(row.entity)} for ${dotKey(row.dot)}`;
+      if (world.now - getOrPut(this.pendingSince, name, () => world.now) < pendingMillisMax) continue;
+      const to = random.pick(['strong', 'eventual'] as const);
+      return void (await this.moveType(region, { type: row.entity.type, to, isAbort: false }));
+    }
   }
 
   /** "A lost branch" in docs/operating/backups.md. */
