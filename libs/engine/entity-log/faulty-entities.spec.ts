@@ -37,6 +37,13 @@ it('rejects a wrong row that the status has no room for, until its repair', asyn
   expect(read).not.toThrow();
 });
 
+it('still rejects a wrong row after another fault of its entity is reported', () => {
+  const { faulty } = withWrongRows(1);
+  const entity = entityAt(0);
+  faulty.report({ entity, shard: 0 }, damagedRow(entity, 'is missing'));
+  expect(() => faulty.rejectWrongRow(entity, emptyVector)).toThrow('likes/0 is damaged');
+});
+
 it('checks a bounded number of entities at once, and each in turn', async () => {
   const { faulty, wrong, checked, repaired } = withWrongRows(30);
   wrong.delete('29');

@@ -62,7 +62,9 @@ export class FaultyEntities {
     const key = entityKey(entity);
     if (fault.kind === 'damaged') telemetry.count('log_gaps_total');
     if (this.faults.has(key) || this.faults.size < rememberedFaultsMax) {
-      this.faults.set(key, { entity, shard, fault });
+      // A history read can report another fault of a row that is known to be wrong. Reads must still reject that row.
+      const wrongVersion = fault.wrongVersion ?? this.faults.get(key)?.fault.wrongVersion;
+      this.faults.set(key, { entity, shard, fault: wrongVersion ? { ...fault, wrongVersion } : fault });
       this.show(key, fault);
     } else {
       const problem = 'This process cannot remember all damaged entities. Reads may return wrong rows';
