@@ -130,12 +130,19 @@ groups:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
-        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|link from .+"}) > 0
+        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|background jobs|link from .+"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to fix'
           runbook: docs/operating/runbooks/atoll-deployment-problem.md
+      - alert: AtollJobFailing
+        expr: max by (job) (atoll_deployment_problems{subject="background jobs"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A background job of {{ $labels.job }} keeps failing, and atoll status names the job and its error'
+          runbook: docs/operating/runbooks/atoll-job-failing.md
       - alert: AtollLogHeld
         expr: sum by (cause, job) (atoll_log_held_bytes) > 0
         for: 1h

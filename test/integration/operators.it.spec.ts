@@ -171,6 +171,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_reads_rejected_total{${labels},level="quorum",code="no_majority"}`]: rare,
       [`atoll_ready{${labels}}`]: isHealthy ? '1x60' : '0x60',
       [`atoll_deployment_problems{${labels},subject="Postgres",severity="error"}`]: gauge,
+      [`atoll_deployment_problems{${labels},subject="background jobs",severity="warning"}`]: gauge,
       [bypassed]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_outbox_age_millis{${labels}}`]: isHealthy ? '0x60' : '0+60000x60',

@@ -1,7 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
-import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { LatestSettings, ProcessHost } from '../config/settings.module.js';
@@ -36,8 +35,9 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
   ) {}
 
   onApplicationBootstrap(): void {
+    const { jobs } = this.engine.process;
     void this.restartWithoutDatabase();
-    void this.repeat('postgres', () => this.checkPostgres());
+    void this.repeat('postgres', () => jobs.attempt('Postgres check', () => this.log.findProblems()));
     void this.repeat('certificates', async () =>
       expiryProblems(
         await usedCertificates({ ...this.latest.value, certificates: this.certificates?.files }),
@@ -74,16 +74,6 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
       seconds = (await this.engine.process.status.hasLostDatabaseAlone()) ? seconds + 1 : 0;
     }
     this.host.restart('only other processes of the region reach its database');
-  }
-
-  /** Readiness already shows a database that does not respond. */
-  private async checkPostgres(): ReturnType<Check> {
-    try {
-      return await this.log.findProblems();
-    } catch (error) {
-      if (!isStorageError(error)) throw error;
-      return undefined;
-    }
   }
 
   /**

@@ -24,6 +24,7 @@ import {
   StartSettings,
 } from '../injection-tokens.js';
 import { PostgresModule } from '../postgres/postgres.module.js';
+import { StorageMeter } from '../postgres/storage-meter.js';
 import { TypeViewUpdates } from '../postgres/type-view-updates.js';
 import { KafkaModule } from '../replication/kafka.module.js';
 import { PeerKeys } from '../replication/peer-keys.js';
@@ -58,10 +59,12 @@ export class EngineModule implements OnModuleInit {
   constructor(
     private readonly engine: Engine,
     private readonly views: TypeViewUpdates,
+    private readonly storage: StorageMeter,
   ) {}
 
   onModuleInit(): void {
     this.views.follow(this.engine.process);
+    this.storage.start(this.engine.process.jobs);
   }
 }
 

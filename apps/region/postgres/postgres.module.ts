@@ -39,7 +39,6 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   /** @throws LogUnavailable */
   async onModuleInit(): Promise<void> {
     await this.views.start(this.types);
-    this.storage.start();
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -1,13 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Injectable } from '@nestjs/common';
-import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
+import type { JobFailures } from '@atoll/engine/runtime/job-failures.js';
 import type { Storage } from '@atoll/adapters/postgres/sizes/measure-storage.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { RegionEventLog } from '../injection-tokens.js';
 
 /** The growth per day needs regular measurements, also without requests for the status. */
-const roundMillis = 3_600_000;
+const roundMillis = 600_000;
 /** The console reads the status every second. */
 const reusedMillis = 30_000;
 /** The status must respond also if the database does not. */
@@ -17,13 +17,15 @@ const waitMillisMax = 500;
 @Injectable()
 export class StorageMeter {
   private readonly rounds = new Interval(systemClock, roundMillis, () => this.measure());
+  private jobs: JobFailures | undefined;
   private last: Storage | undefined;
   private measuring: Promise<void> | undefined;
   private measuredMillis = -Infinity;
 
   constructor(private readonly log: RegionEventLog) {}
 
-  start(): void {
+  start(jobs: JobFailures): void {
+    this.jobs = jobs;
     this.rounds.start();
   }
 
@@ -38,13 +40,9 @@ export class StorageMeter {
     return this.last;
   }
 
-  private measure(): Promise<void> {
-    return (this.measuring ??= this.log
-      .measureStorage()
-      .catch((error: unknown) => {
-        if (!isStorageError(error)) throw error;
-        return undefined;
-      })
+  private async measure(): Promise<void> {
+    await (this.measuring ??= this.jobs
+      ?.attempt('storage measurement', () => this.log.measureStorage())
       .then((storage) => {
         this.last = storage;
         this.measuredMillis = performance.now();

@@ -1,6 +1,5 @@
 import { Injectable } from '@nestjs/common';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -36,8 +35,10 @@ export class TypeViewUpdates {
     return this.change();
   }
 
-  follow(region: Pick<RegionProcess, 'status'>): void {
-    this.rounds = new Interval(systemClock, roundMillis, () => this.round(region));
+  follow(region: Pick<RegionProcess, 'status' | 'jobs'>): void {
+    this.rounds = new Interval(systemClock, roundMillis, () =>
+      region.jobs.attempt('SQL views', () => this.round(region)),
+    );
     this.rounds.start();
   }
 
@@ -48,12 +49,8 @@ export class TypeViewUpdates {
   private async round(region: Pick<RegionProcess, 'status'>): Promise<void> {
     const staleness = region.status.stalenessOfShards();
     if (staleness.size === 0) return;
-    try {
-      await this.log.saveStaleness(staleness);
-      if (performance.now() >= this.retryAtMillis) await this.change();
-    } catch (error) {
-      if (!isStorageError(error)) throw error;
-    }
+    await this.log.saveStaleness(staleness);
+    if (performance.now() >= this.retryAtMillis) await this.change();
   }
 
   private async change(): Promise<void> {

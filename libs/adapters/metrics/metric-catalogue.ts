@@ -137,6 +137,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Bugs of Atoll: an unexpected error made one item of a batch fail (`command`, `event`, `task`, `replay`), or ended a call of another process (`message`). The log has the details',
     labels: ['during'],
   },
+  job_failures_total: {
+    help: 'Failed attempts of background jobs, such as `TTL`. Waiting for another region is no failure. `atoll status` shows a job that fails for a minute',
+    labels: ['name'],
+  },
   events_published_total: { help: 'Events acknowledged by a Kafka cluster', labels: ['to'] },
   outbox_records_sent_total: {
     help: 'Records that the public topic of a type has acknowledged',

@@ -33,6 +33,7 @@ scrape_configs:
 | Replication and publishing are not blocked | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollOutboxBacklog\`, \`AtollRecordsRejected\` |
 | The regions have the same data, verified each week | \`AtollRegionsDiffer\`, \`AtollNotVerified\`, \`AtollFork\` |
 | Servers, certificates and addresses are correct | \`AtollDeploymentProblem\` |
+| Background jobs succeed | \`AtollJobFailing\` |
 | Old events are compacted | \`AtollLogHeld\` |
 | No unexpected errors occur | \`AtollUnexpectedErrors\` |
 

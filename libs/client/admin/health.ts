@@ -194,6 +194,7 @@ export function warningsOf({ region, processes, problems, quarantined }: Topolog
 const runbookBySubject: Readonly<Record<string, string>> = {
   log: 'atoll-regions-differ',
   escrow: 'planned-switch-over',
+  'background jobs': 'atoll-job-failing',
 };
 
 /** A problem that a check of the region has reported. */

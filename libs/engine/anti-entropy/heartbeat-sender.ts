@@ -20,7 +20,6 @@ import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
 import { signRenewals } from '../protocol/replacement-record.js';
 import type { Publisher } from '../replication/publisher.js';
-import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
@@ -155,6 +154,7 @@ export class HeartbeatSender {
         log.ownership.stillOwned(claims),
         cursors.readCommitted(),
       ]);
+      this.context.jobs.succeeded('heartbeats');
       return owned.map((shard) => {
         const rows = shards.get(shard) ?? [];
         const stored = vectorOf(rows, 'stored');
@@ -167,8 +167,8 @@ export class HeartbeatSender {
         };
       });
     } catch (error) {
-      if (isStorageError(error)) return undefined;
-      throw error;
+      this.context.jobs.failed('heartbeats', error);
+      return undefined;
     }
   }
 

@@ -26,7 +26,6 @@ import { sleep } from '../ports/clock.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Elections } from './elections.js';
 import type { LeaderTracker } from './leader-tracker.js';
-import { isTransient } from '../runtime/errors.js';
 import type { ModeResponse, ShardRequest } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -145,14 +144,15 @@ export class TypeMover {
   }
 
   private async stepUntilDone(shard: number): Promise<void> {
-    const { clock } = this.context;
+    const { clock, jobs } = this.context;
     const { ownedShards } = this.parts;
     for (;;) {
       const state = ownedShards.stateOf(shard);
       if (!state || this.stopping) return;
       const closing = this.closingTypes(state);
       if (closing.length === 0) return;
-      for (const type of closing) await this.step(state, type);
+      for (const type of closing)
+        await jobs.attempt('type move', () => this.step(state, type), `${type.name} in shard ${shard}`);
       await sleep(clock, pollMillis);
     }
   }
@@ -171,16 +171,12 @@ export class TypeMover {
     const { actor } = log.identity;
     // A new database may not create events before it has caught up, and `closed` is an event.
     if (!serves(state.joinState)) return;
-    try {
-      const mode = modeOf(state.strong.moves, type);
-      if (!mode.closed.has(actor))
-        await workQueue.task(state.shard, (batch) => batch.moves.close(type), noSubjects);
-      if (!state.strong.isServing(actor) || !isClosedByAll(mode, allRegions, regionOf)) return;
-      const history = await this.replicatedHistory(state, mode);
-      if (history) await this.open(state, type, mode.phase, history);
-    } catch (error) {
-      if (!isTransient(error)) throw error;
-    }
+    const mode = modeOf(state.strong.moves, type);
+    if (!mode.closed.has(actor))
+      await workQueue.task(state.shard, (batch) => batch.moves.close(type), noSubjects);
+    if (!state.strong.isServing(actor) || !isClosedByAll(mode, allRegions, regionOf)) return;
+    const history = await this.replicatedHistory(state, mode);
+    if (history) await this.open(state, type, mode.phase, history);
   }
 
   private async open(

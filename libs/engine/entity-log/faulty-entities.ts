@@ -1,6 +1,5 @@
 import { compare, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { errorOf, type LogFault } from './read-failures.js';
@@ -93,22 +92,23 @@ export class FaultyEntities {
    */
   async dropRepaired(first?: EntityRef): Promise<void> {
     const due = [...this.faults.keys()].slice(0, checkedAtOnce);
-    try {
-      for (const key of new Set(first ? [entityKey(first), ...due] : due)) {
-        const faulty = this.faults.get(key);
-        if (!faulty) continue;
-        // Move it to the end of the order.
-        this.faults.delete(key);
-        this.faults.set(key, faulty);
-        const isRepaired = !(await this.hasFault(faulty, faulty.fault));
-        // A read may have found another fault meanwhile.
-        if (!isRepaired || this.faults.get(key) !== faulty) continue;
-        this.drop(key);
-        this.onRepaired?.(faulty);
-      }
-    } catch (error) {
+    for (const key of new Set(first ? [entityKey(first), ...due] : due)) {
+      const faulty = this.faults.get(key);
+      if (!faulty) continue;
+      // Move it to the end of the order.
+      this.faults.delete(key);
+      this.faults.set(key, faulty);
+      const hasFault = await this.context.jobs.attempt(
+        'damage check',
+        () => this.hasFault(faulty, faulty.fault),
+        key,
+      );
       // If the database is down, the next check tries again.
-      if (!isStorageError(error)) throw error;
+      if (hasFault === undefined) return;
+      // A read may have found another fault meanwhile.
+      if (hasFault || this.faults.get(key) !== faulty) continue;
+      this.drop(key);
+      this.onRepaired?.(faulty);
     }
   }
 

@@ -13,7 +13,7 @@ import {
   type BaseSnapshot,
 } from '@atoll/core/retention/base-snapshot.js';
 import type { EventRow, PageSize } from '../ports/stores/event-store.js';
-import { EventsMissing, reportGap } from '../runtime/log-gap.js';
+import { EventsMissing, reportGap } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { damaged, type LogFault } from './read-failures.js';
 

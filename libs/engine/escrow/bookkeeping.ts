@@ -21,7 +21,6 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { CommittedBatch } from '../executor/shard-listener.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { StateRow } from '../ports/stores/entity-store.js';
-import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { Signal } from '../runtime/signal.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
@@ -220,8 +219,9 @@ export class Bookkeeping {
       if (jobs.get(entityKey(entity)) !== job || this.stopping) return;
       if ((task.dueInMillis(counters) ?? Infinity) > 0) this.schedule(queue, counters);
       else await task.attempt(counters);
+      this.context.jobs.succeeded('escrow bookkeeping', entityKey(entity));
     } catch (error) {
-      if (!isTransient(error)) throw error;
+      this.context.jobs.failed('escrow bookkeeping', error, entityKey(entity));
     }
     const pauseMillis = Math.min(
       retryMillisMin * 2 ** job.attempts,
@@ -237,11 +237,14 @@ export class Bookkeeping {
       this.scan = this.scanPages();
     }
     try {
-      if ((await this.scan?.next())?.done) this.scan = undefined;
+      if (!(await this.scan?.next())?.done) return;
+      // Only a complete scan is a success, because a retry begins with the first page.
+      this.context.jobs.succeeded('escrow scan');
     } catch (error) {
-      if (!isTransient(error)) throw error;
+      this.context.jobs.failed('escrow scan', error);
       this.scanWithin(retryMillisMax);
     }
+    this.scan = undefined;
   }
 
   private async *scanPages(): AsyncGenerator<void> {

@@ -15,7 +15,6 @@ import {
 } from '@atoll/core/clocks/clock-check.js';
 import type { Heartbeat } from '../ports/peers.js';
 import { Interval } from '../runtime/interval.js';
-import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { clockProblems, postgresClock } from './clock-problems.js';
 
@@ -98,12 +97,8 @@ export class ClockGuard {
   }
 
   private async poll(): Promise<void> {
-    try {
-      await this.readDatabaseClock();
-    } catch (error) {
-      // While Postgres is down, its last sample expires, and the clocks of the other regions remain.
-      if (!isStorageError(error)) throw error;
-    }
+    // While Postgres is down, its last sample expires, and the clocks of the other regions remain.
+    await this.context.jobs.attempt('clock check', () => this.readDatabaseClock());
     this.report();
   }
 

@@ -151,6 +151,7 @@ export class Ownership {
     } catch (error) {
       if (!isStorageError(error)) throw error;
       this.parts.owners.isDatabaseFailing = true;
+      this.context.jobs.noteOutage();
       this.context.telemetry.log('warn', 'shard leases could not be renewed', { reason: error.message });
     }
   }

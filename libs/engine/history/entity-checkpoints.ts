@@ -21,7 +21,6 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import { orFailed } from '../entity-log/read-failures.js';
 import type { Checkpoints } from '../executor/executor.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
-import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
@@ -105,12 +104,8 @@ export class EntityCheckpoints implements Checkpoints {
       if (this.checks.isStopping || this.runningRepairs > 0) return;
       if (!covers(upTo, grown.seen)) continue;
       this.grownEntities.delete(key);
-      try {
-        await this.save(grown, upTo);
-      } catch (error) {
-        // A checkpoint only saves time. The entity gets another chance when it has grown again.
-        if (!isTransient(error)) throw error;
-      }
+      // A checkpoint only saves time. After a failure, the entity gets another chance when it has grown again.
+      await this.context.jobs.attempt('checkpoints', () => this.save(grown, upTo), key);
     }
   }
 

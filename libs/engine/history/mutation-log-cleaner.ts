@@ -2,7 +2,6 @@ import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 import { Interval } from '../runtime/interval.js';
-import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface MutationLogCleanerParts {
@@ -25,7 +24,9 @@ export class MutationLogCleaner {
     private readonly context: RegionContext,
     private readonly parts: MutationLogCleanerParts,
   ) {
-    this.interval = new Interval(context.clock, context.timing.mutationLogCleanMillis, () => this.run());
+    this.interval = new Interval(context.clock, context.timing.mutationLogCleanMillis, () =>
+      context.jobs.attempt('mutation cleanup', () => this.clean()),
+    );
   }
 
   start(): void {
@@ -34,15 +35,6 @@ export class MutationLogCleaner {
 
   stop(): Promise<void> {
     return this.interval.stop();
-  }
-
-  private async run(): Promise<void> {
-    try {
-      await this.clean();
-    } catch (error) {
-      // If the database is down, the next round deletes these records too.
-      if (!isStorageError(error)) throw error;
-    }
   }
 
   private async clean(): Promise<void> {

@@ -12,6 +12,7 @@ import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import { signRenewals, signReplacementRecord } from '../protocol/replacement-record.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
+import { JobFailures } from '../runtime/job-failures.js';
 import { DatabaseGuard } from './database-guard.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 
@@ -78,6 +79,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
   const guard = new DatabaseGuard({
     identity,
     lifecycle,
+    jobs: new JobFailures({ clock, telemetry }),
     clock: {
       wallMillis: () => clock.wallMillis(),
       monotonicMillis: () => clock.monotonicMillis() + world.pausedMillis,

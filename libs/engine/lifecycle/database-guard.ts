@@ -51,6 +51,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isSignedRenewals, isSignedReplacementRecord, namedActors } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
+import type { JobFailures } from '../runtime/job-failures.js';
 import {
   askAboutDatabases,
   disputesRemovals,
@@ -70,6 +71,7 @@ import type { RegionLifecycle } from './region-lifecycle.js';
 export interface DatabaseGuardParts {
   readonly identity: RegionIdentity;
   readonly lifecycle: RegionLifecycle;
+  readonly jobs: JobFailures;
   readonly database: Omit<RegionDatabase, 'bootstrap'>;
   readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume' | 'stop'>;
   readonly log: {
@@ -202,7 +204,7 @@ export class DatabaseGuard {
       const { check } = lifecycle.state;
       const isWaiting = lifecycle.isStopped || check !== undefined || this.unheard !== undefined;
       await lifecycle.needsGuard.wait(clock, isWaiting ? roundMillis : watchMillis);
-      if (!this.isStopping) await ignoreStorageErrors(() => this.round());
+      if (!this.isStopping) await this.parts.jobs.attempt('restore check', () => this.round());
     }
   }
 

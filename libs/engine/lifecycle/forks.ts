@@ -108,11 +108,14 @@ export class Forks {
   private async search(responses: DatabaseResponses): Promise<void> {
     const { ownedShards } = this.parts;
     const forks: Fork[] = [];
+    const searchIn = async (part: string, find: () => Promise<readonly Fork[]>): Promise<void> => {
+      forks.push(...((await this.context.jobs.attempt('fork check', find, part)) ?? []));
+    };
     for (const [region, response] of responses)
-      forks.push(...(await unlessTransient(this.compareStreams(region, response))));
+      await searchIn(region, () => this.compareStreams(region, response));
     for (const shard of ownedShards.numbers()) {
       const state = ownedShards.stateOf(shard);
-      if (state) forks.push(...(await unlessTransient(this.checkStrongLog(state))));
+      if (state) await searchIn(`shard ${shard}`, () => this.checkStrongLog(state));
     }
     this.report(forks);
   }
@@ -230,14 +233,5 @@ export class Forks {
       from = last.dot.seq + 1;
     }
     return undefined;
-  }
-}
-
-async function unlessTransient(finding: Promise<readonly Fork[]>): Promise<readonly Fork[]> {
-  try {
-    return await finding;
-  } catch (error) {
-    if (isTransient(error)) return [];
-    throw error;
   }
 }

@@ -46,7 +46,6 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
 import type { AcceptedActors } from '../replication/accepted-actors.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
-import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { noteJoinFact, settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { ActorChanges } from './actor-changes.js';
@@ -158,11 +157,7 @@ export class Joining {
   private async joinShard(state: ShardState): Promise<void> {
     const { clock, telemetry } = this.context;
     while (this.isCurrent(state)) {
-      try {
-        await this.attempt(state);
-      } catch (error) {
-        if (!isTransient(error)) throw error;
-      }
+      await this.context.jobs.attempt('join', () => this.attempt(state), `shard ${state.shard}`);
       this.noteWait(state);
       if (serves(state.joinState)) break;
       if (this.isCurrent(state)) await sleep(clock, pauseMillis);

@@ -1,10 +1,8 @@
 import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import { PeerUnavailable } from '../ports/peers.js';
 import { lastCompactedVector } from '../ports/stores/compaction-store.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
-import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 
@@ -77,8 +75,9 @@ export class LostCommits {
       comparison.nextAtMillis = this.context.clock.monotonicMillis() + pauseMillis;
       if (isSame === true) comparison.agreedUpTo = seq;
       else if (isSame === false) this.report(region, shard, seq);
+      this.context.jobs.succeeded('restore check', `shard ${shard}`);
     } catch (error) {
-      if (!(error instanceof PeerUnavailable) && !isStorageError(error)) throw error;
+      this.context.jobs.failed('restore check', error, `shard ${shard}`);
     } finally {
       comparison.isRunning = false;
     }

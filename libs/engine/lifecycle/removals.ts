@@ -67,16 +67,14 @@ export class Removals {
         // A bootstrap or a clone can copy the removal of this region. Completing it would end the stream of this database.
         if (region === this.context.identity.region) continue;
         if (isComplete || ownedShards.stateOf(state.shard) !== state || this.interval.isStopping) continue;
-        try {
+        const complete = async (): Promise<void> =>
           this.parts.waits.note(
             removalSubject(region),
             state.shard,
             'regions',
             await this.complete(state, region),
           );
-        } catch (error) {
-          if (!isTransient(error)) throw error;
-        }
+        await this.context.jobs.attempt('removal', complete, `${region} in shard ${state.shard}`);
       }
     }
   }

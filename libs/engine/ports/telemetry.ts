@@ -62,6 +62,7 @@ export type CounterName =
   | 'batches_split_total'
   | 'batches_repeated_total'
   | 'unexpected_errors_total'
+  | 'job_failures_total'
   | 'events_published_total'
   | 'publish_failures_total'
   | 'outbox_records_sent_total'

@@ -1,7 +1,7 @@
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';
 import type { IndexProgress } from '../ports/stores/index-store.js';
-import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { Signal } from '../runtime/signal.js';
@@ -40,13 +40,14 @@ export class IndexBuilder {
   private readonly upkeep: Interval;
   private readonly wake = new Signal();
   private building: Promise<void> | undefined;
-  private lastFailure: string | undefined;
 
   constructor(private readonly context: RegionContext) {
     this.declared = [...context.userTypes.values()].flatMap(({ name: type, indexes = [] }) =>
       [...indexes].map(([name, definition]) => ({ type, name, definition })),
     );
-    this.upkeep = new Interval(context.clock, declareIntervalMillis, () => this.removeUnused());
+    this.upkeep = new Interval(context.clock, declareIntervalMillis, () =>
+      context.jobs.attempt('index cleanup', () => this.removeUnused()),
+    );
   }
 
   start(): void {
@@ -105,23 +106,35 @@ export class IndexBuilder {
     open: readonly IndexDefinition[],
     { mayBeUnstored }: { readonly mayBeUnstored: boolean },
   ): Promise<boolean> {
-    const { log } = this.context;
+    const { log, jobs } = this.context;
+    // `declareIndexes` gives up silently if other transactions block it. So repeat it until a build advances.
+    if (mayBeUnstored) await jobs.attempt('index build', () => log.indexes.declareIndexes(open));
     let hasAdvanced = false;
-    try {
-      // `declareIndexes` gives up silently if other transactions block it. So repeat it until a build advances.
-      if (mayBeUnstored) await log.indexes.declareIndexes(open);
-      for (const index of open) {
-        if (this.upkeep.isStopping) break;
-        const before = this.progressOf(index);
-        const after = await log.indexes.buildIndex(index);
-        this.progress.set(indexIdentity(index), after);
-        hasAdvanced ||= after.isReady || after.done > before.done;
-        if (after.isReady) this.context.progress.notify();
-      }
-    } catch (error) {
-      this.logFailure(error);
+    for (const index of open) {
+      if (this.upkeep.isStopping) break;
+      const name = this.declared.find(({ definition }) => definition === index)?.name;
+      if (await jobs.attempt('index build', () => this.advance(index), `${index.type}.${name}`))
+        hasAdvanced = true;
     }
     return hasAdvanced;
+  }
+
+  /**
+   * Does one step for an index, and returns whether its build has advanced.
+   *
+   * @throws LogUnavailable; OperatingError precondition_failed if the build could not begin
+   */
+  private async advance(index: IndexDefinition): Promise<boolean> {
+    const before = this.progressOf(index);
+    const after = await this.context.log.indexes.buildIndex(index);
+    this.progress.set(indexIdentity(index), after);
+    if (after.isReady) this.context.progress.notify();
+    else if (after.done === 0)
+      throw new OperatingError(
+        'precondition_failed',
+        'the build cannot begin. Another transaction may lock atoll.entity',
+      );
+    return after.isReady || after.done > before.done;
   }
 
   /**
@@ -129,26 +142,12 @@ export class IndexBuilder {
    */
   private async removeUnused(): Promise<void> {
     const { log, clock } = this.context;
-    try {
-      if (this.declared.length > 0) await log.indexes.declareIndexes(this.definitions());
-      while (!this.upkeep.isStopping && (await log.indexes.removeUnusedIndexes(unusedIndexMillis)))
-        await sleep(clock, stepPauseMillis);
-    } catch (error) {
-      this.logFailure(error);
-    }
+    if (this.declared.length > 0) await log.indexes.declareIndexes(this.definitions());
+    while (!this.upkeep.isStopping && (await log.indexes.removeUnusedIndexes(unusedIndexMillis)))
+      await sleep(clock, stepPauseMillis);
   }
 
   private definitions(): readonly IndexDefinition[] {
     return this.declared.map(({ definition }) => definition);
-  }
-
-  /** Logs a storage error, unless it is the same as the last one. */
-  private logFailure(error: unknown): void {
-    if (!isStorageError(error)) throw error;
-    if (error.message !== this.lastFailure)
-      this.context.telemetry.log('warn', 'work on the indexes failed, and is retried', {
-        reason: error.message,
-      });
-    this.lastFailure = error.message;
   }
 }

@@ -30,6 +30,7 @@ import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
 import { buildRetention } from '../retention/build-retention.js';
 import { LinkDelays } from '../runtime/link-delays.js';
+import { JobFailures } from '../runtime/job-failures.js';
 import { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -64,8 +65,9 @@ export interface ProcessListener {
  * function for the rest.
  */
 export function buildComponents(ports: RegionPorts, config: RegionProcessConfig, listener: ProcessListener) {
-  const catalog = new CatalogCache(config.types, ports);
-  const context = createContext(ports, config, catalog);
+  const jobs = new JobFailures(ports);
+  const catalog = new CatalogCache(config.types, ports, jobs);
+  const context = createContext(ports, config, { catalog, jobs });
   const links = new LinkDelays(context.telemetry);
   const requests = new PeerRequests(context);
   const processRequests = new ProcessRequests(context);
@@ -395,6 +397,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     handlers,
 
     // For the code that runs the process
+    jobs,
     lifecycle: lifecycle.region,
     lostCommits,
     executor,
@@ -406,7 +409,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 function createContext(
   ports: RegionPorts,
   { closedRegions = [], ...config }: RegionProcessConfig,
-  catalog: CatalogCache,
+  { catalog, jobs }: { readonly catalog: CatalogCache; readonly jobs: JobFailures },
 ): RegionContext {
   return {
     ...ports,
@@ -417,5 +420,6 @@ function createContext(
     userTypes: catalog.userTypes,
     types: catalog.types,
     progress: new ProgressSignal(ports.clock),
+    jobs,
   };
 }

@@ -42,6 +42,7 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     ...shared,
     bootstrap,
     forks: process.forks,
+    jobs: process.jobs,
     renewals: () => process.owners.renewals,
     start: () => process.start(),
     stop: () => process.stop(),

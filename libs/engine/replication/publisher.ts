@@ -14,8 +14,7 @@ import type { OriginProofs } from './origin-proofs.js';
 import { PublishPacer } from './publish-pacer.js';
 import { PublishQueue, type PublishRange, type PublishRun } from './publish-queue.js';
 import { RecentEvents, type SeqRange } from '../runtime/recent-events.js';
-import { isStorageError } from '../runtime/errors.js';
-import { EventsMissing, reportGap } from '../runtime/log-gap.js';
+import { isStorageError, EventsMissing, reportGap } from '../runtime/errors.js';
 import type { PeerTracker } from './peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -497,12 +496,10 @@ export class Publisher {
       await this.saveSignal.wait(clock, timing.offsetsSaveMillis);
       const changed = this.changedOffsets();
       if (changed.length === 0) continue;
-      try {
+      await this.context.jobs.attempt('published offsets', async () => {
         await log.shards.savePublishedOffsets(changed);
         for (const { shard, cluster, seq } of changed) this.saved.set(`${shard} ${cluster}`, seq);
-      } catch (error) {
-        if (!isRetryable(error)) throw error;
-      }
+      });
     }
   }
 

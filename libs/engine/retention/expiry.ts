@@ -15,7 +15,6 @@ import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { ListedRow } from '../ports/entity-row.js';
-import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -63,11 +62,9 @@ export class Expiry {
   }
 
   private async run(): Promise<void> {
-    try {
-      for (const type of this.context.userTypes.values()) if (type.expires) await this.scan(type);
-    } catch (error) {
-      if (!isStorageError(error)) throw error;
-    }
+    const { userTypes, jobs } = this.context;
+    for (const type of userTypes.values())
+      if (type.expires) await jobs.attempt('TTL', () => this.scan(type), type.name);
   }
 
   private async scan(type: EntityType): Promise<void> {

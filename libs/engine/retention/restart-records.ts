@@ -1,6 +1,5 @@
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
-import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 
@@ -48,15 +47,13 @@ export class RestartRecords {
   }
 
   private async write(shard: number): Promise<void> {
-    try {
-      await this.parts.workQueue.task(
+    const write = () =>
+      this.parts.workQueue.task(
         shard,
         (batch) => batch.addRestartRecord(),
         () => [],
       );
-    } catch (error) {
-      // The shard still needs its record, so a later round begins the wait again.
-      if (!isTransient(error)) throw error;
-    }
+    // After a failure the shard still needs its record, so a later round begins the wait again.
+    await this.context.jobs.attempt('restart records', write, `shard ${shard}`);
   }
 }

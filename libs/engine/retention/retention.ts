@@ -19,12 +19,10 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { OperatingError } from '@atoll/core/errors.js';
+import { messageOf } from '@atoll/core/errors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
-import { ReadRejected } from '../ports/event-log.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
-import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
@@ -81,12 +79,25 @@ export class Retention {
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
       this.parts.restartRecords.attend(state);
-      const found = await this.attend(state).catch(toHolds);
+      const found = await this.attempt(state);
       if (found.length > 0) hindered.add(shard);
       if (this.hindered.has(shard)) holds.push(...found);
     }
     this.hindered = hindered;
     reportHolds(this.context.telemetry, holds);
+  }
+
+  /** A failure of the job, for example by a timeout or at a damaged row, is also a hold. */
+  private async attempt(state: ShardState): Promise<readonly Hold[]> {
+    const { jobs } = this.context;
+    try {
+      const holds = await this.attend(state);
+      jobs.succeeded('compaction', `shard ${state.shard}`);
+      return holds;
+    } catch (error) {
+      jobs.failed('compaction', error, `shard ${state.shard}`);
+      return [{ cause: 'database', detail: messageOf(error), events: 1 }];
+    }
   }
 
   /**
@@ -179,14 +190,4 @@ export class Retention {
       return [];
     return [{ cause: 'region', detail: `shard ${shard} waits for the restart record of a region`, events }];
   }
-}
-
-/**
- * Turns an operating error into a hold. A statement that fails in every round, for example by its timeout or at a
- * damaged row, must not go unnoticed.
- */
-function toHolds(error: unknown): readonly Hold[] {
-  if (!isStorageError(error) && !(error instanceof ReadRejected) && !(error instanceof OperatingError))
-    throw error;
-  return [{ cause: 'database', detail: error.message, events: 1 }];
 }

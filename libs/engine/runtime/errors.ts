@@ -1,6 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { CommitUnknown, LogUnavailable, ServerUnchecked } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
+import type { Telemetry } from '../ports/telemetry.js';
 
 /** True if the database does not respond or the outcome of a commit is unknown. Retry later. */
 export function isStorageError(error: unknown): error is LogUnavailable | CommitUnknown {
@@ -31,4 +32,24 @@ export async function mapStorageErrors<T>(work: () => Promise<T>): Promise<T> {
   } catch (error) {
     throw toClientError(error);
   }
+}
+
+/** The log is missing an event that the region had stored. */
+export class EventsMissing extends OperatingError {
+  /** @param what such as `event us~1:3:17` */
+  constructor(what: string) {
+    const remedy = 'The database of this region is damaged: use another region, and tell an operator.';
+    super('internal', `The log is missing ${what}. ${remedy}`);
+  }
+}
+
+/**
+ * Logs and counts a gap in the log that no compaction explains.
+ *
+ * @returns the error
+ */
+export function reportGap(telemetry: Telemetry, error: EventsMissing): EventsMissing {
+  telemetry.count('log_gaps_total');
+  telemetry.log('error', 'the log is missing an event', { detail: error.message });
+  return error;
 }

@@ -2,6 +2,7 @@ import type { Catalog, CatalogWrite } from '@atoll/core/entity/catalog.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
+import type { JobFailures } from './job-failures.js';
 import type { ProgressSignal } from './signal.js';
 
 /** The catalog of the database, as far as this process has read it (PROTOCOL §12). */
@@ -33,4 +34,6 @@ export interface RegionContext
   readonly types: EntityTypes;
   /** Notifies when this process has committed something, or has learned of progress elsewhere. */
   readonly progress: ProgressSignal;
+  /** Receives the result of each attempt of a background job. */
+  readonly jobs: JobFailures;
 }

@@ -14,8 +14,8 @@ import {
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { RegionPorts } from '../ports/region-ports.js';
-import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
+import type { JobFailures } from '../runtime/job-failures.js';
 import type { ProcessCatalog } from '../runtime/region-context.js';
 
 /**
@@ -42,6 +42,7 @@ export class CatalogCache implements ProcessCatalog {
   constructor(
     private readonly declared: EntityTypes,
     private readonly ports: Pick<RegionPorts, 'log' | 'clock' | 'telemetry'>,
+    jobs: JobFailures,
   ) {
     this.userTypes = new Map(declared);
     this.types = new Map([...declared, [membershipType.name, membershipType]]);
@@ -50,9 +51,7 @@ export class CatalogCache implements ProcessCatalog {
     const membership = withDeclared(undefined, membershipType);
     this.entries.set(membershipType.name, { ...membership, written: membership.declared });
     this.refreshes = new Interval(ports.clock, refreshMillis, () =>
-      this.refresh().catch((error: unknown) => {
-        if (!isStorageError(error)) throw error;
-      }),
+      jobs.attempt('catalog refresh', () => this.refresh()),
     );
   }
 

@@ -2,7 +2,6 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { VerificationResults } from '../ports/verification.js';
-import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { Signal } from '../runtime/signal.js';
@@ -68,8 +67,9 @@ export class BackgroundVerification implements Runnable {
         const results = await this.parts.runs.results();
         const hasAdvanced = beganMillis >= notBeforeMillis && (await this.advance(results));
         pauseMillis = hasAdvanced ? restFactor * (clock.monotonicMillis() - beganMillis) : idleMillis;
+        this.context.jobs.succeeded('verification');
       } catch (error) {
-        if (!isTransient(error)) throw error;
+        this.context.jobs.failed('verification', error);
         pauseMillis = idleMillis;
       }
     }

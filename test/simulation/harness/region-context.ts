@@ -1,4 +1,5 @@
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
+import { JobFailures } from '@atoll/engine/runtime/job-failures.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { ManualClock } from './manual-clock.js';
@@ -17,6 +18,7 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
     processId: 'eu-1',
     telemetry,
     progress: new ProgressSignal(clock),
+    jobs: new JobFailures({ clock, telemetry }),
     limits: limitsDefault,
     timing: timingDefault,
     auth: testAuth('eu'),

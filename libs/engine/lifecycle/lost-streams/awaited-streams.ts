@@ -4,7 +4,6 @@ import type { ShardOwners } from '../../executor/shard-owners.js';
 import type { OwnedShards } from '../../executor/owned-shards.js';
 import { causeOf } from '../../ports/stores/pending-rows.js';
 import type { RequestRouter } from '../../protocol/request-router.js';
-import { isTransient } from '../../runtime/errors.js';
 import { Interval } from '../../runtime/interval.js';
 import type { RegionContext } from '../../runtime/region-context.js';
 import type { Waits } from '../waits.js';
@@ -84,11 +83,8 @@ export class AwaitedStreams {
       if (now - getOrPut(this.sinceMillis, actor, () => now) < awaitedMillisMax) continue;
       for (const shard of shards) {
         if (this.interval.isStopping) return;
-        try {
-          await this.parts.router.sendToOwner({ kind: 'give-up', shard, actor });
-        } catch (error) {
-          if (!isTransient(error)) throw error;
-        }
+        const giveUp = () => this.parts.router.sendToOwner({ kind: 'give-up', shard, actor });
+        await this.context.jobs.attempt('join', giveUp, `${actor} in shard ${shard}`);
       }
     }
   }
