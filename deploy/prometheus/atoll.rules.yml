@@ -177,7 +177,10 @@ groups:
           summary: '{{ $labels.job }} has found entities that are wrong in some region, with the cause {{ $labels.cause }}'
           runbook: docs/operating/runbooks/atoll-regions-differ.md
       - alert: AtollNotVerified
-        expr: time() - max by (job) (atoll_verification_complete_timestamp_seconds) > 7 * 86400
+        # A run takes about 3 days per 100 million entities, so a run that advances without skipping anything may finish.
+        expr: >-
+          time() - max by (job) (atoll_verification_complete_timestamp_seconds) > 7 * 86400
+          unless time() - max by (job) (atoll_verification_progress_timestamp_seconds) < 3600
         for: 1d
         labels: { severity: warning }
         annotations:

@@ -78,7 +78,7 @@ export const requests: { readonly [Kind in Request['kind']]: Extract<Request, { 
   join: { kind: 'join', shard: 0, replacementRecord, lastSeqs: [['eu~1', 1]] },
   database: { kind: 'database' },
   applied: { kind: 'applied' },
-  chain: { kind: 'chain', from: { shard: 0, ...dot } },
+  chain: { kind: 'chain', from: { shard: 0, ...dot }, isSingle: true },
   logged: { kind: 'logged', place: { shard: 0, ...dot } },
   'base-snapshot': { kind: 'base-snapshot', type: 'payment', id: 'e0' },
   digests: {

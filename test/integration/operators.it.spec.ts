@@ -220,6 +220,21 @@ describe.concurrent('the alert rules', () => {
     ),
   );
 
+  it.for([
+    { run: 'advances', steps: '0+60x1440', alerts: [] },
+    { run: 'stands still', steps: '-7200x1440', alerts: ['AtollNotVerified'] },
+  ])('fire $alerts while a verification of more than a week $run', async ({ steps, alerts }, context) =>
+    expectFiring(
+      await requiredProgram(context, 'promtool'),
+      alerts,
+      {
+        [`atoll_verification_complete_timestamp_seconds{${labels}}`]: `${-8 * 86_400}x1440`,
+        [`atoll_verification_progress_timestamp_seconds{${labels}}`]: steps,
+      },
+      24,
+    ),
+  );
+
   it('do not fire in a healthy region', async (context) =>
     expectFiring(await requiredProgram(context, 'promtool'), [], series(true)));
 });

@@ -15,7 +15,7 @@ export async function startPostgres(
   const asNobody = 'setpriv --reuid=nobody --regid=nogroup --clear-groups';
   await shell(`
     install -d -o nobody ${data}
-    ${asNobody} initdb --no-sync -D ${data} -U postgres -E UTF8 --locale=C.UTF-8 --auth-local=trust --auth-host=scram-sha-256
+    ${asNobody} initdb --no-sync --data-checksums -D ${data} -U postgres -E UTF8 --locale=C.UTF-8 --auth-local=trust --auth-host=scram-sha-256
     echo 'host all all all scram-sha-256' >> ${data}/pg_hba.conf`);
   startServer(
     `postgres-${region}`,

@@ -18,7 +18,7 @@ import { requireWritten } from '../commands/entities.js';
 import type { Invocation } from '../commands/invocation.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
-import { withProgress } from '../terminal/progress.js';
+import { withProgress, type Progress } from '../terminal/progress.js';
 
 interface VerifyFlags extends EndpointFlags {
   readonly deep?: true;
@@ -72,11 +72,7 @@ export function addVerifyCommand(cli: Command, invocation: Invocation): void {
         const found = await compare();
         if (type !== undefined && id !== undefined && found.outcome === 'equal')
           await requireWritten(regions, { type, id });
-        const repairs: Repaired[] = [];
-        for (const finding of flags.repair ? found.findings : []) {
-          const { state, reason } = await repairIn(regions, finding, flags);
-          repairs.push({ ...finding, state, reason });
-        }
+        const repairs = flags.repair ? await repairAll(regions, found.findings, flags, output) : [];
         const result = flags.apply && repairs.length > 0 ? await compare() : found;
         output.answer({ ...result, ...(flags.repair && { repairs }) }, () => {
           for (const one of repairs)
@@ -98,12 +94,17 @@ async function verifyInFirst(
   output: Output,
 ): Promise<VerificationResult> {
   const region = chooseRegion(regions, undefined);
-  let entities = 0;
+  let progress: string | Progress = 'comparing the regions';
   try {
     return await withProgress(
       output,
-      () => `${entities} entities compared`,
-      () => verify(region, request, (count) => (entities = count)),
+      () => progress,
+      () =>
+        verify(region, request, ({ unit, done, total }) => {
+          const text =
+            unit === 'events' ? `step 1 of 2: ${done} events checked` : `${done} entities compared`;
+          progress = { text, done, total: total ?? undefined };
+        }),
     );
   } catch (error) {
     const isDown =
@@ -113,6 +114,27 @@ async function verifyInFirst(
     output.warn(`${region.region} cannot verify: ${error.message}`);
     return verifyInFirst(regions.slice(1), request, output);
   }
+}
+
+function repairAll(
+  regions: readonly RegionClient[],
+  findings: readonly VerificationFinding[],
+  flags: VerifyFlags,
+  output: Output,
+): Promise<readonly Repaired[]> {
+  const repairs: Repaired[] = [];
+  const total = findings.length;
+  return withProgress(
+    output,
+    () => ({ text: `repair ${repairs.length + 1} of ${total}`, done: repairs.length, total }),
+    async () => {
+      for (const finding of findings) {
+        const { state, reason } = await repairIn(regions, finding, flags);
+        repairs.push({ ...finding, state, reason });
+      }
+      return repairs;
+    },
+  );
 }
 
 /** Each region repairs itself, and only for its own operator. One that cannot does not keep the others from it. */

@@ -404,7 +404,7 @@ export const settingDefinitions = {
     example: '86400',
     schema: wholeNumber(0, 30 * 86_400).default(86_400),
     description:
-      'Pause between two deep [verifications](../operating/verification.md) in the background. They never repair anything. 0 turns them off',
+      'Pause between two [verifications](../operating/verification.md) in the background. They never repair anything. 0 turns them off',
   },
   memoryMebibytes: {
     env: 'ATOLL_MEMORY_MEBIBYTES',

@@ -38,7 +38,8 @@ export class VerificationController {
       id: entity?.id ?? null,
       event,
     }));
-    return { body: { region, entities, findings, skipped, next } };
+    const progress = { ...step.progress, total: step.progress.total ?? null };
+    return { body: { region, entities, findings, skipped, progress, next } };
   }
 
   @Operation('GetVerification')

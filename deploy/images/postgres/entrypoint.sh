@@ -10,7 +10,7 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
   # An interrupted start leaves no incomplete database.
   new=$PGDATA.new
   rm -rf "$new"
-  initdb -D "$new" --username=postgres --auth-local=peer --auth-host=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 >/dev/null
+  initdb -D "$new" --data-checksums --username=postgres --auth-local=peer --auth-host=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 >/dev/null
   printf 'host all all all scram-sha-256\n' >>"$new/pg_hba.conf"
   sockets=$(mktemp -d)
   pg_ctl -D "$new" -s -w -l "$sockets/log" -o "-c listen_addresses='' -c unix_socket_directories='$sockets'" start

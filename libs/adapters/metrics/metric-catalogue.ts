@@ -222,6 +222,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     help: 'Entities that the verifications of this region have found wrong, once for each region in which they are wrong',
     labels: ['cause'],
   },
+  verification_progress_timestamp_seconds: {
+    help: 'Last step of the background verification in this process. It stands still if this run or the one before has skipped something',
+    labels: [],
+  },
   verification_complete_timestamp_seconds: {
     help: 'End of the last complete verification that this region has made of all types; 0 before the first one',
     labels: [],

@@ -31,7 +31,7 @@ scrape_configs:
 | Less than 1% of events are part of a conflict | \`AtollConflictRateHigh\` |
 | 99.9% of writes with \`acks\` are confirmed in time | \`AtollAcksIncomplete\` |
 | Replication and publishing are not blocked | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollOutboxBacklog\`, \`AtollRecordsRejected\` |
-| The regions have the same data, verified each week | \`AtollRegionsDiffer\`, \`AtollNotVerified\`, \`AtollFork\` |
+| The regions have the same data, verified regularly | \`AtollRegionsDiffer\`, \`AtollNotVerified\`, \`AtollFork\` |
 | Servers, certificates and addresses are correct | \`AtollDeploymentProblem\` |
 | Background jobs succeed | \`AtollJobFailing\` |
 | Old events are compacted | \`AtollLogHeld\` |

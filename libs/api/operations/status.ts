@@ -393,8 +393,17 @@ const verification = z
           event: z.string().nullable().meta({ description: 'The missing or damaged event' }),
         }),
       )
-      .meta({ description: 'An entity is named again in a region only with a further damaged event' }),
+      .meta({ description: 'An entity is named again in a region only with a damaged event' }),
     skipped: z.array(z.string()).meta({ description: 'What was not compared, and why' }),
+    progress: z
+      .strictObject({
+        unit: z.enum(['events', 'entities']),
+        done: z.number().int(),
+        total: z.number().int().nullable().meta({ description: 'An estimate; null if there is none' }),
+      })
+      .meta({
+        description: 'A deep verification counts the events of all regions first, and then the entities',
+      }),
     next: z.string().nullable().meta({ description: '`after` of the next step; null after the last one' }),
   })
   .meta({ id: 'Verification' });

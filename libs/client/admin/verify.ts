@@ -32,12 +32,12 @@ const maxWaitMillis = 30_000;
 /**
  * Compares the entities of all regions while they write. It changes no entity, and ends after 1,000 findings.
  *
- * @param onProgress receives the number of entities that are compared so far
+ * @param onProgress receives the number of events or entities that are checked so far, and an estimate of their total
  */
 export async function verify(
   region: AdminClient,
   request: Omit<RequestOf<'Verify'>['body'], 'after'>,
-  onProgress?: (entities: number) => void,
+  onProgress?: (progress: ResponseOf<'Verify'>['progress']) => void,
 ): Promise<VerificationResult> {
   const findings = new Map<string, VerificationFinding>();
   const skipped = new Set<string>();
@@ -46,11 +46,11 @@ export async function verify(
     for (const { event, ...finding } of step.findings) {
       const key = `${finding.region} ${finding.type}/${finding.id ?? event}`;
       const events = [...(findings.get(key)?.events ?? []), ...(event === null ? [] : [event])];
-      findings.set(key, { ...finding, events: events.slice(0, repairEventsMax) });
+      findings.set(key, { ...finding, events: [...new Set(events)].slice(0, repairEventsMax) });
     }
     for (const reason of step.skipped) if (skipped.size < skippedMax) skipped.add(reason);
     entities += step.entities;
-    onProgress?.(entities);
+    onProgress?.(step.progress);
   }
   const outcome = findings.size > 0 ? 'different' : skipped.size > 0 ? 'incomplete' : 'equal';
   return { outcome, entities, findings: [...findings.values()], skipped: [...skipped] };

@@ -84,7 +84,7 @@ export async function preparePostgres(
   if (cache.note !== undefined) progress.note(cache.note);
   const directory = await cached({
     cache,
-    name: `postgres-${version}-template-4${user === undefined ? '' : `-uid${user.uid}`}`,
+    name: `postgres-${version}-template-5${user === undefined ? '' : `-uid${user.uid}`}`,
     resources,
     progress,
     build: (draft) =>
@@ -121,6 +121,7 @@ async function createTemplate(options: {
     '--auth=scram-sha-256',
     '--encoding=UTF8',
     '--locale=C',
+    '--data-checksums',
     // Sorts like C on every machine, but also knows the letters of other languages than English.
     ...(isOlder(version, '17') ? [] : ['--locale-provider=builtin', '--builtin-locale=C.UTF-8']),
     '--no-sync', // for speed; the template can be built again

@@ -97,6 +97,7 @@ export type GaugeName =
   | 'isolated'
   | 'writes_failing'
   | 'verification_differences'
+  | 'verification_progress_timestamp_seconds'
   | 'verification_complete_timestamp_seconds'
   | 'clock_out_of_bounds'
   | 'clock_ahead_millis'

@@ -34,14 +34,23 @@ export interface Finding {
   readonly event?: string;
 }
 
+/** How far a verification is. A deep one counts the events of all regions first, and then the entities. */
+export interface VerificationProgress {
+  readonly unit: 'events' | 'entities';
+  readonly done: number;
+  /** An estimate; `undefined` if there is none. */
+  readonly total: number | undefined;
+}
+
 /** A part of a verification. Any process of the region can take the next step. */
 export interface VerificationStep {
   /** Entities that were compared. */
   readonly entities: number;
-  /** The differences that this step has found. An entity is named again in a region only with a further damaged event. */
+  /** The differences that this step has found. An entity is named again in a region only with a damaged event. */
   readonly findings: readonly Finding[];
   /** The parts that were not compared, with the reasons. With any of these, the verification is incomplete. */
   readonly skipped: readonly string[];
+  readonly progress: VerificationProgress;
   /** The token of the next step; `undefined` after the last step. */
   readonly next: string | undefined;
 }
@@ -49,8 +58,9 @@ export interface VerificationStep {
 /** A verification ends after so many findings. */
 export const findingsMax = 1_000;
 
-/** The results of the verifications of all types that this region has made. Times are milliseconds since 1970. */
+/** The results of the verifications that this region has made. Times are milliseconds since 1970. */
 export interface VerificationResults {
+  /** The last verification of all types. */
   readonly last?: {
     readonly endedMillis: number;
     readonly isDeep: boolean;
@@ -60,7 +70,7 @@ export interface VerificationResults {
   };
   /** The time at which the last complete verification ended. */
   readonly completeMillis?: number;
-  /** The findings that no complete verification has refuted. */
+  /** The number of entities that were wrong at their last check, once for each region in which they were wrong. */
   readonly differences: Readonly<Record<Cause, number>>;
 }
 

@@ -34,7 +34,7 @@ export const unprovenMax = 8;
 const actorsMax = 10_000;
 
 /** A version vector for each shard. It is sent for each range, so it names each actor once. */
-const cut = mapped(pair(list(actor, actorsMax), list(list(count(), actorsMax), shardsMax)), {
+export const cut = mapped(pair(list(actor, actorsMax), list(list(count(), actorsMax), shardsMax)), {
   write(vectors: readonly VersionVector[]) {
     const actors = [...new Set(vectors.flatMap((vector) => [...vector.keys()]))];
     return [actors, vectors.map((vector) => actors.map((one) => seqOf(vector, one)))] as const;
@@ -117,10 +117,10 @@ export const verificationRequests = {
       },
     },
   }),
-  /** Asks a region to check the next part of its own log. */
+  /** Asks a region to check the next part of its own log, or with `isSingle` only the event at `from`. */
   chain: request({
     senders: 'peers',
-    fields: { from: logPlace },
+    fields: { from: logPlace, isSingle: optional(flag) },
     /** `withoutRow`: entities with an applied event and no row. A missing event has no `entity`. */
     response: {
       chain: {

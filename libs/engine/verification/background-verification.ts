@@ -1,11 +1,14 @@
-import { OperatingError } from '@atoll/core/errors.js';
+import { count, flag, object, optional, type TypeOf } from '@atoll/core/encoding/codec.js';
+import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { VerificationResults } from '../ports/verification.js';
+import { cut } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { Signal } from '../runtime/signal.js';
-import type { VerificationRuns } from './verification-runs.js';
+import { decodeOrNothing } from './stored-results.js';
+import { newRun, runCodec, type VerificationRuns } from './verification-runs.js';
 
 export interface BackgroundVerificationParts {
   readonly runs: VerificationRuns;
@@ -15,27 +18,47 @@ export interface BackgroundVerificationParts {
 
 /** Interval at which each process reads the results for its gauges. */
 const checkMillis = 60_000;
-/** Delay of the first step. A process that has just started is busy with catching up. */
+/** Delay of a new run. A process that has just started is busy with catching up. */
 const startDelayMillis = 15 * 60_000;
 /** The longest pause after a run that was incomplete or has found differences. */
 const repeatMillis = 3_600_000;
-/** A step that skips something is retried for so long. A restart of a region must not cost a run of several days. */
+/** A step that skips something is retried at least for so long, which covers the restart of a region. */
 const patienceMillis = 10 * 60_000;
 /** The pause after a step is so many times as long as the step. */
 const restFactor = 9;
+
+const activeRun = object({
+  run: runCodec,
+  beganMillis: count(),
+  /** The events that were stored when the run began. It checks no later ones, so it ends under any load. */
+  upTo: cut,
+  /** The time since which steps have been skipping something, such as an unreachable region. */
+  skipsSinceMillis: optional(count()),
+});
+type ActiveRun = TypeOf<typeof activeRun>;
+
+const backgroundState = object({
+  /** The events that earlier runs have checked. */
+  checked: cut,
+  previous: optional(object({ endedMillis: count(), isComplete: flag })),
+  /** Absent between two runs. */
+  active: optional(activeRun),
+});
+type BackgroundState = TypeOf<typeof backgroundState>;
 
 /**
  * Compares the regions periodically, so that damage in rarely read data is found while another region can still repair
  * it.
  *
- * The run is deep (it also checks and replays the logs), and pauses between its steps. It never repairs. Only the owner
- * of shard 0 takes steps, so a region has one run. The database has its position, so the next owner continues it.
+ * The log grows for ever, so a run checks only the events that this region has stored since the run before. It then
+ * compares the rows of all regions. It pauses between its steps, and never repairs.
+ *
+ * A run can take days. Only the owner of shard 0 takes steps, and the database has the state, so the next owner
+ * continues. That state refers to no key, process or region: it stays true in a clone and in a restored backup.
  */
 export class BackgroundVerification implements Runnable {
   private readonly wake = new Signal();
   private isStopping = false;
-  /** The time since which steps have been skipping something, such as an unreachable region. */
-  private skipsSinceMillis: number | undefined;
 
   constructor(
     private readonly context: RegionContext,
@@ -65,7 +88,7 @@ export class BackgroundVerification implements Runnable {
       const beganMillis = clock.monotonicMillis();
       try {
         const results = await this.parts.runs.results();
-        const hasAdvanced = beganMillis >= notBeforeMillis && (await this.advance(results));
+        const hasAdvanced = await this.advance(results, beganMillis >= notBeforeMillis);
         pauseMillis = hasAdvanced ? restFactor * (clock.monotonicMillis() - beganMillis) : idleMillis;
         this.context.jobs.succeeded('verification');
       } catch (error) {
@@ -80,45 +103,82 @@ export class BackgroundVerification implements Runnable {
    *
    * @returns whether a further step should follow soon
    */
-  private async advance(results: VerificationResults): Promise<boolean> {
-    const { log, clock, timing, telemetry } = this.context;
-    const { runs, ownedShards, lifecycle } = this.parts;
+  private async advance(results: VerificationResults, mayBegin: boolean): Promise<boolean> {
+    const { log, timing } = this.context;
+    const { ownedShards, lifecycle } = this.parts;
     if (timing.verifyMillis === 0 || !ownedShards.stateOf(0) || lifecycle.rejection) return false;
-    // The token of the next step, or the time at which the last run has ended.
     const record = await log.verification.verificationRecord('background');
-    const stored = record ?? '0';
-    const endedMillis = Number(stored);
-    const isClean =
-      results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
-    const pauseMillis = Math.min(timing.verifyMillis, isClean ? Infinity : repeatMillis);
-    // For a token, `endedMillis` is NaN and the run continues. `abs` keeps a time far in the future from stopping all
-    // runs.
-    if (Math.abs(clock.wallMillis() - endedMillis) < pauseMillis) return false;
-    const after = Number.isNaN(endedMillis) ? stored : undefined;
-    const { findings, skipped, next } = await runs
-      .step({ isDeep: true, after })
-      .catch(async (error: unknown) => {
-        // The stored token can become invalid: the keys or the release have changed, or the database is a clone. '0'
-        // starts a new run.
-        if (error instanceof OperatingError && !lifecycle.rejection)
-          await log.verification.replaceVerificationRecord('background', record, '0');
-        throw error;
-      });
-    if (skipped.length === 0) this.skipsSinceMillis = undefined;
-    else {
-      this.skipsSinceMillis ??= clock.monotonicMillis();
-      const waitedMillis = clock.monotonicMillis() - this.skipsSinceMillis;
-      // The position is not saved, so the next call repeats this step.
-      if (waitedMillis < Math.min(patienceMillis, timing.verifyMillis)) return false;
-      telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
-    }
-    for (const finding of findings)
-      telemetry.log('error', 'the verification has found a difference', { ...finding });
+    const before = decodeOrNothing(backgroundState, record) ?? { checked: [] };
+    if (!before.active && !(mayBegin && this.isDue(before, results))) return false;
+    const active = before.active ?? (await this.begin());
+    const after = await this.step(before, active);
     await log.verification.replaceVerificationRecord(
       'background',
       record,
-      next ?? String(Math.round(clock.wallMillis())),
+      JSON.stringify(backgroundState.encode(after)),
     );
-    return next !== undefined;
+    return after.active !== undefined && after.active.run !== active.run;
+  }
+
+  private isDue({ previous }: BackgroundState, { differences }: VerificationResults): boolean {
+    const { clock, timing } = this.context;
+    if (!previous) return true;
+    const isClean = previous.isComplete && Object.values(differences).every((found) => found === 0);
+    const pauseMillis = Math.min(timing.verifyMillis, isClean ? Infinity : repeatMillis);
+    // `abs` keeps a time far in the future from stopping all runs.
+    return Math.abs(clock.wallMillis() - previous.endedMillis) >= pauseMillis;
+  }
+
+  private async begin(): Promise<ActiveRun> {
+    const { log, clock, identity } = this.context;
+    const cursors = await log.shards.cursors();
+    const upTo = Array.from({ length: identity.shards }, (_, shard) =>
+      vectorOf(cursors.get(shard) ?? [], 'stored'),
+    );
+    return { run: newRun, beganMillis: Math.round(clock.wallMillis()), upTo };
+  }
+
+  /** @returns the next state. It has the same `run` if the step must be repeated */
+  private async step(state: BackgroundState, active: ActiveRun): Promise<BackgroundState> {
+    const { clock, telemetry } = this.context;
+    const { runs } = this.parts;
+    const { beganMillis, upTo } = active;
+    const request = { isDeep: false, newEvents: { above: state.checked, upTo } };
+    const { run, findings, skipped, isFull } = await runs.advance(request, active.run);
+    const nowMillis = Math.round(clock.wallMillis());
+    const { skipsSinceMillis = nowMillis } = active;
+    const hasSkipped = skipped.length > 0;
+    const mustRepeat = hasSkipped && !isFull && this.isWorthWaiting(active, skipsSinceMillis);
+    // A step can be repeated for hours. Only its first and its last attempt are logged.
+    if (!mustRepeat || active.skipsSinceMillis === undefined)
+      for (const finding of findings)
+        telemetry.log('error', 'the verification has found a difference', { ...finding });
+    if (mustRepeat) return { ...state, active: { ...active, skipsSinceMillis } };
+    if (hasSkipped) telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
+    // This gauge holds back the alert during a long run. Runs that all skip something near their end must not do that.
+    if (run.isComplete && state.previous?.isComplete !== false)
+      telemetry.gauge('verification_progress_timestamp_seconds', nowMillis / 1_000);
+    const hasPassedEvents = run.position ? run.position.kind === 'entities' : !isFull;
+    const checked = hasPassedEvents ? upTo : state.checked;
+    if (run.position)
+      return {
+        ...state,
+        checked,
+        active: { run, beganMillis, upTo, ...(hasSkipped && { skipsSinceMillis }) },
+      };
+    await runs.finish(request, run);
+    const seconds = Math.round((nowMillis - beganMillis) / 1_000);
+    telemetry.log('info', 'the background verification has ended', { entities: run.entities, seconds });
+    return { checked, previous: { endedMillis: nowMillis, isComplete: run.isComplete } };
+  }
+
+  /**
+   * Whether to repeat a step that has skipped something. An outage of an hour must not cost a run of three days. So a
+   * run that can still be complete waits as long as it has lasted, but not longer than the pause between two runs.
+   */
+  private isWorthWaiting({ run, beganMillis }: ActiveRun, sinceMillis: number): boolean {
+    const { clock, timing } = this.context;
+    const millisMax = Math.max(patienceMillis, run.isComplete ? sinceMillis - beganMillis : 0);
+    return Math.abs(clock.wallMillis() - sinceMillis) < Math.min(millisMax, timing.verifyMillis);
   }
 }

@@ -13,7 +13,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import type { VerificationMessage } from './asked-regions.js';
 import { BackgroundVerification } from './background-verification.js';
-import { checkChain } from './check-chain.js';
+import { checkChain, singleEvent, wholeLog } from './check-chain.js';
 import { EntityChecks } from './entity-checks.js';
 import { EntityRebuilds } from './entity-rebuilds.js';
 import { VerificationRuns } from './verification-runs.js';
@@ -101,7 +101,7 @@ async function respond(
         cut: [...(await log.shards.cursors()).values()].map((rows) => vectorOf(rows, 'applied')),
       };
     case 'chain':
-      return checkChain(context, request.from);
+      return checkChain(context, request.from, request.isSingle ? singleEvent(request.from) : wholeLog);
     case 'digests':
       return (await EntityChecks.at(context, entityLog, request)).digests(request);
     case 'examine': {

@@ -22,7 +22,7 @@ import type { RegionContext } from '../runtime/region-context.js';
  */
 
 export type LogPlace = Extract<Request, { readonly kind: 'chain' }>['from'];
-type ChainResponse = Extract<Response, { readonly kind: 'chain' }>;
+export type ChainResponse = Extract<Response, { readonly kind: 'chain' }>;
 
 /** A region responds after this time with what it has checked, and with the work in progress. */
 export const workMillisMax = 3_000;
@@ -113,12 +113,41 @@ function hasFlagOf({ entity, hasMet }: StreamRow, { isUnreadable, met }: Event):
   return isUnreadable === true || entity.type === unreadableType || hasMet === (met !== undefined);
 }
 
+/** The events that a check covers. */
+export interface LogScope {
+  /** The first and the last sequence number of a stream. */
+  readonly rangeOf: (shard: number, cursor: CursorRow) => readonly [number, number];
+  /** The check returns after so many events. */
+  readonly eventsMax: number;
+}
+
+export const wholeLog: LogScope = { rangeOf: () => [1, Infinity], eventsMax: Infinity };
+
+export function singleEvent(place: LogPlace): LogScope {
+  return {
+    rangeOf: (shard, { actor }) => [
+      place.seq,
+      shard === place.shard && actor === place.actor ? place.seq : 0,
+    ],
+    eventsMax: 1,
+  };
+}
+
+export function isAfter(a: LogPlace, b: LogPlace): boolean {
+  if (a.shard !== b.shard) return a.shard > b.shard;
+  return a.actor === b.actor ? a.seq > b.seq : a.actor > b.actor;
+}
+
 /**
  * Checks the next part of the log of this region: by shard, actor and sequence number.
  *
  * @throws LogUnavailable
  */
-export async function checkChain(context: RegionContext, start: LogPlace): Promise<ChainResponse> {
+export async function checkChain(
+  context: RegionContext,
+  start: LogPlace,
+  { rangeOf, eventsMax }: LogScope,
+): Promise<ChainResponse> {
   const { log, clock, userTypes } = context;
   const endMillis = clock.monotonicMillis() + workMillisMax;
   const streams = [...(await log.shards.cursors())]
@@ -136,14 +165,19 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
     ...(next && { next }),
   });
   let hasBegun = false;
+  let eventsLeft = eventsMax;
   for (const { shard, cursor } of streams) {
     const { actor } = cursor;
-    let from = shard === start.shard && actor === start.actor ? Math.max(1, start.seq) : 1;
-    while (from <= cursor.stored) {
+    const [first, last] = rangeOf(shard, cursor);
+    let from = Math.max(first, shard === start.shard && actor === start.actor ? start.seq : 1, 1);
+    while (from <= Math.min(last, cursor.stored)) {
       // Check at least one page, so that each request advances.
-      if (hasBegun && clock.monotonicMillis() > endMillis) return respond({ shard, actor, seq: from });
+      if (hasBegun && (eventsLeft === 0 || clock.monotonicMillis() > endMillis))
+        return respond({ shard, actor, seq: from });
       hasBegun = true;
-      const { events, next } = await checkStream(context, { shard, cursor, from, limit: eventPage.limit });
+      const limit = Math.min(eventPage.limit, last - from + 1, eventsLeft);
+      const { events, next } = await checkStream(context, { shard, cursor, from, limit });
+      eventsLeft -= events.length;
       // Find entities whose first event is applied, but whose row is gone. If that event was compacted, the comparison
       // of rows between regions finds the entity instead.
       const created = events.flatMap(({ dot, entity, isFirst }) =>

@@ -1,6 +1,8 @@
-import { formatDot } from '@atoll/core/clocks/dot.js';
+import { formatDot, parseDot } from '@atoll/core/clocks/dot.js';
+import { emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { optional, text, variants, type TypeOf } from '@atoll/core/encoding/codec.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
@@ -10,9 +12,10 @@ import { idBound, logPlace, suspectsMax } from '../protocol/verification-message
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import type { AskedRegions } from './asked-regions.js';
-import { workMillisMax, type LogPlace } from './check-chain.js';
+import { checkChain, isAfter, workMillisMax, type ChainResponse, type LogPlace } from './check-chain.js';
 import { isAbsent } from './check-history.js';
 import { bucketsOfLevel, type DigestsRequest, type DigestsResponse, type Examined } from './entity-checks.js';
+import { byPlace, placeOf, type StoredFinding } from './stored-results.js';
 
 /*
  * Regions that have applied the same events must have the same states. Sending all states to check that would be too
@@ -22,20 +25,32 @@ import { bucketsOfLevel, type DigestsRequest, type DigestsResponse, type Examine
  *
  * The steps of a verification (PROTOCOL §18):
  *
- *     log of each region (only deep) ──► ranges of each type ──► end
- *              │ entities without a row       │ digests differ, or a region suspects a row
- *              └──────────► examine ◄─────────┘
+ *     stored findings ──► events ───────────────────► ranges of each type ──► end
+ *            │               │ entities without a row      │ digests differ, or a region suspects a row
+ *            └──────────► examine ◄────────────────────────┘
+ *
+ * A deep run checks all events of each region, a background run the new events of its own region, and others none.
  *
  * Only `examine` names a cause for a row, so a false digest costs time and raises no alarm.
  */
 
 export const position = variants({
+  /** `after`: the last place that an earlier step has checked again. */
+  findings: { after: text(Infinity) },
+  'new-events': { from: logPlace },
   log: { region: text(32, 1), from: logPlace },
   /** `examined`: the last suspect that an earlier step has examined. */
   entities: { type: text(64, 1), from: idBound, examined: optional(idBound) },
 });
 type Position = TypeOf<typeof position>;
 type PositionOf<Kind> = Extract<Position, { readonly kind: Kind }>;
+
+export interface ComparisonRequest extends VerificationRequest {
+  /** For a background run: the events of this region's log to check, as a version vector for each shard. */
+  readonly newEvents?: { readonly above: readonly VersionVector[]; readonly upTo: readonly VersionVector[] };
+}
+
+const logStart: LogPlace = { shard: 0, actor: '', seq: 1 };
 
 interface ComparedRange {
   /** The first id after the range; `undefined` at the end of the type. */
@@ -55,12 +70,16 @@ export class Comparison {
   readonly findings: Finding[] = [];
   /** Descriptions of the parts that were not compared. `AskedRegions.failures` lists whole regions. */
   readonly skipped: string[] = [];
+  /** The stored findings whose places are correct now. */
+  readonly refuted: StoredFinding[] = [];
   entities = 0;
+  private readonly examinations = new Map<string, Promise<boolean>>();
 
   constructor(
     private readonly context: RegionContext,
     private readonly regions: AskedRegions,
-    private readonly request: VerificationRequest,
+    private readonly request: ComparisonRequest,
+    private readonly stored: readonly StoredFinding[],
   ) {}
 
   /**
@@ -70,17 +89,83 @@ export class Comparison {
    * @throws OperatingError unknown_type
    */
   async step(from: Position | undefined): Promise<Position | undefined> {
-    const { type, id, isDeep } = this.request;
+    const { type, id } = this.request;
     const entity = type !== undefined && id !== undefined ? { type, id } : undefined;
     if (!from) await this.catchUp(entity);
+    let at: Position | undefined = from ?? { kind: 'findings', after: '' };
+    if (at.kind === 'findings') {
+      const rest = await this.recheckFindings(at);
+      if (rest) return rest;
+      at = this.afterFindings();
+    }
     if (entity) {
       await this.examineAll([entity]);
       this.entities = 1;
       return undefined;
     }
-    const at = from ?? (isDeep ? this.logAfter('') : this.typeAfter(''));
+    if (at?.kind === 'new-events') return (await this.checkNewEvents(at)) ?? this.typeAfter('');
     if (at?.kind === 'log') return (await this.checkLog(at)) ?? this.logAfter(at.region);
-    return at && ((await this.checkRange(at)) ?? this.typeAfter(at.type));
+    return at?.kind === 'entities' ? ((await this.checkRange(at)) ?? this.typeAfter(at.type)) : undefined;
+  }
+
+  private afterFindings(): Position | undefined {
+    if (this.request.newEvents) return { kind: 'new-events', from: logStart };
+    return this.request.isDeep ? this.logAfter('') : this.typeAfter('');
+  }
+
+  /**
+   * Checks the places of the next stored findings that the request covers.
+   *
+   * @returns `undefined` if none was left to check
+   */
+  private async recheckFindings({ after }: PositionOf<'findings'>): Promise<Position | undefined> {
+    const { clock } = this.context;
+    const { type, id } = this.request;
+    const isCovered = ({ entity }: StoredFinding): boolean =>
+      entity ? this.isWanted(entity.type) && entity.id === (id ?? entity.id) : type === undefined;
+    const open = [...byPlace(this.stored.filter(isCovered))].filter(([place]) => place > after);
+    const endMillis = clock.monotonicMillis() + workMillisMax;
+    let next: Position | undefined;
+    for (const [place, finding] of open.sort(([a], [b]) => (a < b ? -1 : 1))) {
+      if (await this.isRefuted(finding)) this.refuted.push(finding);
+      next = { kind: 'findings', after: place };
+      if (clock.monotonicMillis() > endMillis) break;
+    }
+    return next;
+  }
+
+  /** Checks the place of a stored finding. If it is still wrong, it becomes a finding of this step. */
+  private async isRefuted(finding: StoredFinding): Promise<boolean> {
+    const { regions, findings } = this;
+    const { region, entity, event } = finding;
+    // The region was removed.
+    if (!regions.all.includes(region)) return true;
+    const parsed = event === undefined ? undefined : parseDot(event);
+    if (parsed) {
+      const from = { shard: parsed.shard, ...parsed.dot };
+      const response = (await regions.ask({ kind: 'chain', from, isSingle: true }, [region])).get(region);
+      if (response?.damaged.some(({ place }) => formatDot(place, place.shard) === event)) {
+        await this.addLogFindings(region, response);
+        return false;
+      }
+    }
+    // Also after an event: compaction may have deleted the successor whose hash revealed the damage.
+    const hasRow = entity !== undefined && this.context.userTypes.has(entity.type);
+    const isChecked = (!hasRow || (await this.examineOnce(entity))) && regions.failures.length === 0;
+    return isChecked && !findings.some((found) => placeOf(found) === placeOf(finding));
+  }
+
+  /**
+   * Examines an entity once in this step, however many findings it has.
+   *
+   * @returns false if a region could not replay it
+   */
+  private examineOnce(entity: EntityRef): Promise<boolean> {
+    return getOrPut(this.examinations, entityKey(entity), async () => {
+      const skippedBefore = this.skipped.length;
+      await this.examineAll([entity]);
+      return this.skipped.length === skippedBefore;
+    });
   }
 
   /**
@@ -101,9 +186,7 @@ export class Comparison {
 
   private logAfter(before: string): Position | undefined {
     const region = this.regions.all.find((one) => one > before);
-    return region === undefined
-      ? this.typeAfter('')
-      : { kind: 'log', region, from: { shard: 0, actor: '', seq: 1 } };
+    return region === undefined ? this.typeAfter('') : { kind: 'log', region, from: logStart };
   }
 
   private typeAfter(before: string): Position | undefined {
@@ -125,6 +208,35 @@ export class Comparison {
     const { region, from } = at;
     const response = (await this.regions.ask({ kind: 'chain', from }, [region])).get(region);
     if (!response) return undefined;
+    await this.addLogFindings(region, response);
+    const { next } = response;
+    // A faulty region that does not advance would make the run endless.
+    if (!next || isAfter(next, from)) return next && { ...at, from: next };
+    this.skipped.push(`${region} does not continue the check of its log`);
+    return undefined;
+  }
+
+  /**
+   * Checks the next new events of this region. A failure throws instead of skipping them, because no later run returns
+   * to them.
+   *
+   * @returns the rest of them
+   */
+  private async checkNewEvents(at: PositionOf<'new-events'>): Promise<Position | undefined> {
+    const { context } = this;
+    const { above = [], upTo = [] } = this.request.newEvents ?? {};
+    const response = await checkChain(context, at.from, {
+      rangeOf: (shard, { actor }) => [
+        seqOf(above[shard] ?? emptyVector, actor) + 1,
+        seqOf(upTo[shard] ?? emptyVector, actor),
+      ],
+      eventsMax: context.limits.verificationStepEventsMax,
+    });
+    await this.addLogFindings(context.identity.region, response);
+    return response.next && { ...at, from: response.next };
+  }
+
+  private async addLogFindings(region: string, response: ChainResponse): Promise<void> {
     for (const { place, entity: stored } of response.damaged) {
       // The damage may be in the column that names the entity, so prefer the entity that other regions store.
       const entities = await this.entitiesAt(place, region);
@@ -136,11 +248,6 @@ export class Comparison {
     await this.examineAll(
       response.withoutRow.filter(({ type }) => this.context.userTypes.has(type) && this.isWanted(type)),
     );
-    const { next } = response;
-    // A faulty region that does not advance would make the run endless.
-    if (!next || isAfter(next, from)) return next && { ...at, from: next };
-    this.skipped.push(`${region} does not continue the check of its log`);
-    return undefined;
   }
 
   /** The entity of an event that a region is missing, as each other region stores it. */
@@ -156,7 +263,9 @@ export class Comparison {
    */
   private async checkRange(at: PositionOf<'entities'>): Promise<Position | undefined> {
     const { clock, userTypes } = this.context;
-    const type = typeNamed(at.type, userTypes);
+    const type = userTypes.get(at.type);
+    // A deploy during the run can remove a type that has no events.
+    if (!type) return undefined;
     await this.regions.takeCut();
     const range = await this.compareRange(type, at.from);
     if (!range) return undefined;
@@ -311,11 +420,6 @@ export class Comparison {
           return void this.findings.push({ region, entity, cause: 'log' });
     this.findings.push({ region, entity, cause });
   }
-}
-
-function isAfter(a: LogPlace, b: LogPlace): boolean {
-  if (a.shard !== b.shard) return a.shard > b.shard;
-  return a.actor === b.actor ? a.seq > b.seq : a.actor > b.actor;
 }
 
 /** The buckets or ids whose digest is not the same in all responses. */

@@ -1,22 +1,11 @@
-import {
-  count,
-  flag,
-  list,
-  object,
-  optional,
-  text,
-  type Codec,
-  type TypeOf,
-} from '@atoll/core/encoding/codec.js';
-import type { Json } from '@atoll/core/encoding/json.js';
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { count, flag, list, object, optional, text, type TypeOf } from '@atoll/core/encoding/codec.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey } from '@atoll/core/events/event.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import {
   causes,
   findingsMax,
   type Finding,
+  type VerificationProgress,
   type VerificationRequest,
   type VerificationResults,
   type VerificationStep,
@@ -24,53 +13,50 @@ import {
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
-import { Comparison, position } from './comparison.js';
+import { isAfter } from './check-chain.js';
+import { Comparison, position, type ComparisonRequest } from './comparison.js';
+import {
+  byPlace,
+  countDifferences,
+  decodeOrNothing,
+  decodeResults,
+  placeOf,
+  storedResults,
+  subjectOf,
+  withFindings,
+  type StoredResults,
+} from './stored-results.js';
 
 /*
  * A comparison of all regions can take days, so a run is a series of short steps, like the pages of a list. Each step
- * returns a signed token with the position and the counts so far. The database keeps a summary of the results, for the
- * status and the alerts. A deep run also checks and replays the logs, so it finds damage that a normal run does not.
+ * returns the position and the counts so far, to a client as a signed token. The database keeps the findings and the
+ * last outcome, for the status and the alerts.
  */
 
-const differences = object({ log: count(), row: count(), order: count(), result: count() });
-const noDifferences = { log: 0, row: 0, order: 0, result: 0 };
-
 /** A run between two steps. The caller keeps it, so that each step can reach another process. */
-const progress = object({
+export const runCodec = object({
+  /** Absent before the first step, and after the last one. */
   position: optional(position),
-  beganMillis: count(),
   entities: count(),
-  differences,
   /** A short hash of each pair of entity and region that has a finding, so that later steps do not count it again. */
   named: list(text(8), findingsMax),
   isComplete: flag,
 });
-type Progress = TypeOf<typeof progress>;
+type Run = TypeOf<typeof runCodec>;
+export const newRun: Run = { entities: 0, named: [], isComplete: true };
 
-const storedResults = object({
-  /** The database that the results belong to. A clone has another actor, and ignores them. */
-  actor: text(200),
-  last: optional(
-    object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() }),
-  ),
-  completeMillis: optional(count()),
-  differences,
-  /** A deep run has found some of the differences, so only a deep run ends them. */
-  needsDeepRun: flag,
-  /**
-   * The time when the last difference was found. A run that has begun before may have passed the entity while it was
-   * correct.
-   */
-  foundMillis: count(),
-});
-
-type Results = TypeOf<typeof storedResults>;
+interface TakenStep extends Pick<VerificationStep, 'findings' | 'skipped'> {
+  readonly run: Run;
+  /** Whether the run has ended early, because it has too many findings. */
+  readonly isFull: boolean;
+  readonly regions: readonly string[];
+}
 
 export interface VerificationRunsParts extends AskedRegionsParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
 }
 
-/** Takes the steps of verifications, and keeps the results of those that cover all types. Methods throw `LogUnavailable`. */
+/** Takes the steps of verifications, and keeps their results. Methods throw `LogUnavailable`. */
 export class VerificationRuns {
   constructor(
     private readonly context: RegionContext,
@@ -78,118 +64,147 @@ export class VerificationRuns {
   ) {}
 
   /**
-   * The next step of a comparison of all regions (PROTOCOL §18).
+   * The next step of a comparison of all regions, for a client (PROTOCOL §18).
    *
    * @throws OperatingError unknown_type, invalid_request
    */
   async step(request: VerificationRequest): Promise<VerificationStep> {
     this.parts.lifecycle.requireServing();
-    const { context } = this;
-    if (request.type !== undefined) typeNamed(request.type, context.userTypes);
+    if (request.type !== undefined) typeNamed(request.type, this.context.userTypes);
     else if (request.id !== undefined) throw new OperatingError('invalid_request', 'an id needs a type');
     const before = this.readToken(request);
+    const step = await this.advance(request, before);
+    const { run, findings, skipped } = step;
+    if (request.type === undefined && !run.position) await this.finish(request, run);
+    return {
+      entities: run.entities - before.entities,
+      findings,
+      skipped,
+      progress: await this.progressOf(request, step),
+      next: run.position && this.tokenOf(request, run),
+    };
+  }
+
+  /** Takes a step, and stores its findings. A step can be repeated. */
+  async advance(request: ComparisonRequest, before: Run): Promise<TakenStep> {
+    const { context } = this;
     const regions = await AskedRegions.open(context, this.parts);
-    const comparison = new Comparison(context, regions, request);
+    const comparison = new Comparison(context, regions, request, (await this.read()).findings);
     const next = await comparison.step(before.position);
     const skipped = [...regions.failures, ...comparison.skipped];
-    const { findings, ...counted } = this.count(before, comparison.findings);
-    const isFull = counted.named.length === findingsMax;
+    const areStored = await this.saveFindings(comparison);
+    const { findings, named } = this.count(before, comparison.findings);
+    // No later run returns to new events, so this one must not pass damage that it could not store.
+    const isFull = named.length === findingsMax || (request.newEvents !== undefined && !areStored);
     if (isFull) skipped.push(`the verification has ended after ${findingsMax} findings`);
-    const now: Progress = {
-      ...counted,
-      beganMillis: before.beganMillis,
+    const run: Run = {
+      named,
       ...(next && !isFull && { position: next }),
       entities: before.entities + comparison.entities,
       isComplete: before.isComplete && skipped.length === 0,
     };
-    if (request.type === undefined && (!now.position || findings.length > 0))
-      await this.save(now, { isDeep: request.isDeep, hasFound: findings.length > 0 });
-    return {
-      entities: comparison.entities,
-      findings,
-      skipped,
-      next: now.position && this.tokenOf(request, now),
-    };
+    return { run, findings, skipped, isFull, regions: regions.all };
+  }
+
+  /** Stores the outcome of a run of all types. */
+  async finish({ isDeep }: VerificationRequest, { isComplete, entities, named }: Run): Promise<void> {
+    const endedMillis = Math.round(this.context.clock.wallMillis());
+    await this.update((before) => ({
+      ...before,
+      last: { endedMillis, isDeep, isComplete, entities, findings: named.length },
+      ...(isComplete && { completeMillis: endedMillis }),
+    }));
   }
 
   /** Reads the stored results, and sets their gauges. */
   async results(): Promise<VerificationResults> {
-    const { log, telemetry } = this.context;
-    const results = this.decodeResults(await log.verification.verificationRecord('results'));
-    for (const cause of causes)
-      telemetry.gauge('verification_differences', results.differences[cause], { cause });
+    const { telemetry } = this.context;
+    const results = await this.read();
+    const differences = countDifferences(results);
+    for (const cause of causes) telemetry.gauge('verification_differences', differences[cause], { cause });
     telemetry.gauge('verification_complete_timestamp_seconds', (results.completeMillis ?? 0) / 1_000);
-    return results;
+    return { ...results, differences };
   }
 
-  /**
-   * Adds the findings of a step to the counts of its run. An entity counts once in each region, with its first cause.
-   * Its further damaged events are listed too.
-   */
-  private count(before: Progress, found: readonly Finding[]) {
+  /** Adds the findings of a step to its run. An entity is named once in each region, and with each damaged event. */
+  private count(before: Run, found: readonly Finding[]) {
     const named = new Set(before.named);
-    const counts = { ...before.differences };
-    const findings = found.filter(({ region, entity, event, cause }) => {
-      const name = this.context.hashing
-        .sha256OfText(`${region} ${entity ? entityKey(entity) : event}`)
-        .slice(0, 8);
-      if (named.has(name)) return event !== undefined;
+    const findings = found.filter((finding) => {
+      const name = this.context.hashing.sha256OfText(subjectOf(finding)).slice(0, 8);
+      if (named.has(name)) return finding.event !== undefined;
       if (named.size === findingsMax) return false;
       named.add(name);
-      counts[cause] += 1;
       return true;
     });
-    return { findings, named: [...named], differences: counts };
+    return { findings, named: [...named] };
   }
 
-  private decodeResults(text: string | undefined): Results {
-    const { actor } = this.context.identity;
-    const stored = decodeOrNothing(storedResults, text);
-    return stored?.actor === actor
-      ? stored
-      : { actor, differences: noDifferences, needsDeepRun: false, foundMillis: 0 };
-  }
-
-  private async save(
-    run: Progress,
-    step: { readonly isDeep: boolean; readonly hasFound: boolean },
-  ): Promise<void> {
-    const { log, clock } = this.context;
-    // Compare-and-set, because another run can save its results at the same time.
-    for (let isSaved = false; !isSaved;) {
-      const before = await log.verification.verificationRecord('results');
-      const results = resultsAfter(this.decodeResults(before), run, {
-        ...step,
-        nowMillis: Math.round(clock.wallMillis()),
-      });
-      isSaved = await log.verification.replaceVerificationRecord(
-        'results',
-        before,
-        JSON.stringify(storedResults.encode(results)),
-      );
+  /** Events are counted by their sequence numbers in this region. The logs of the others have about the same. */
+  private async progressOf(
+    { type }: VerificationRequest,
+    { run, regions }: TakenStep,
+  ): Promise<VerificationProgress> {
+    const { log } = this.context;
+    const { position: at, entities } = run;
+    if (!at) return { unit: 'entities', done: entities, total: entities };
+    if (at.kind !== 'log') {
+      const estimate = type === undefined ? await log.verification.estimateEntities() : 0;
+      return { unit: 'entities', done: entities, total: estimate > entities ? estimate : undefined };
     }
-    await this.results();
+    let perRegion = 0;
+    let done = 0;
+    for (const [shard, cursors] of await log.shards.cursors())
+      for (const { actor, stored } of cursors) {
+        perRegion += stored;
+        if (isAfter(at.from, { shard, actor, seq: stored })) done += stored;
+        else if (isAfter(at.from, { shard, actor, seq: 1 })) done += at.from.seq - 1;
+      }
+    done += perRegion * regions.filter((region) => region < at.region).length;
+    return { unit: 'events', done, total: perRegion * regions.length };
+  }
+
+  /** @returns whether there was room for all findings */
+  private async saveFindings({ findings, refuted }: Comparison): Promise<boolean> {
+    if (findings.length === 0 && refuted.length === 0) return true;
+    const stored = byPlace((await this.update((before) => withFindings(before, findings, refuted))).findings);
+    return findings.every((finding) => stored.has(placeOf(finding)));
+  }
+
+  private async read(): Promise<StoredResults> {
+    const { log, identity } = this.context;
+    return decodeResults(await log.verification.verificationRecord('results'), identity.actor);
+  }
+
+  /** Changes the results by compare-and-set, because another run can save its own at the same time. */
+  private async update(change: (before: StoredResults) => StoredResults): Promise<StoredResults> {
+    const { log, identity } = this.context;
+    for (;;) {
+      const before = await log.verification.verificationRecord('results');
+      const results = change(decodeResults(before, identity.actor));
+      const json = JSON.stringify(storedResults.encode(results));
+      if (!(await log.verification.replaceVerificationRecord('results', before, json))) continue;
+      await this.results();
+      return results;
+    }
   }
 
   /**
-   * Encodes the progress as a token. It is signed, because a caller could otherwise skip to the end, and the run would
+   * Encodes the run as a token. It is signed, because a caller could otherwise skip to the end, and the run would
    * count as complete.
    */
-  private tokenOf(request: VerificationRequest, run: Progress): string {
+  private tokenOf(request: VerificationRequest, run: Run): string {
     const { hashing, tokenAuth } = this.context;
-    const body = hashing.base64Url(hashing.utf8(JSON.stringify(progress.encode(run))));
+    const body = hashing.base64Url(hashing.utf8(JSON.stringify(runCodec.encode(run))));
     return `${body}.${tokenAuth.sign(signedText(request, body))}`;
   }
 
-  private readToken(request: VerificationRequest): Progress {
-    const { hashing, tokenAuth, identity, clock } = this.context;
-    const beganMillis = Math.round(clock.wallMillis());
-    if (request.after === undefined)
-      return { beganMillis, entities: 0, differences: noDifferences, named: [], isComplete: true };
+  private readToken(request: VerificationRequest): Run {
+    const { hashing, tokenAuth, identity } = this.context;
+    if (request.after === undefined) return newRun;
     const [body = '', mac = ''] = request.after.split('.');
     const bytes =
       tokenAuth.verify(identity.region, signedText(request, body), mac) && hashing.fromBase64Url(body);
-    const run = bytes && decodeOrNothing(progress, hashing.fromUtf8(bytes));
+    const run = bytes && decodeOrNothing(runCodec, hashing.fromUtf8(bytes));
     if (run) return run;
     throw new OperatingError(
       'invalid_request',
@@ -198,54 +213,6 @@ export class VerificationRuns {
   }
 }
 
-/**
- * The stored results after a step. Differences count as soon as they are found, and until a later complete run no
- * longer finds them.
- */
-function resultsAfter(
-  before: Results,
-  run: Progress,
-  {
-    isDeep,
-    hasFound,
-    nowMillis,
-  }: { readonly isDeep: boolean; readonly hasFound: boolean; readonly nowMillis: number },
-): Results {
-  const findings = run.named.length;
-  const isComplete = !run.position && run.isComplete;
-  // A run that began before the last finding may have passed that entity while it was correct, so it must not clear the
-  // counts. A run with findings has moved `foundMillis` past its own start, so it is exempt. It may drop the findings
-  // of a concurrent run, but its own keep the total above 0.
-  const isLater = findings > 0 || run.beganMillis >= before.foundMillis;
-  // Only a complete run may lower the counts, and only a deep one if a deep run has found differences.
-  const isReplacing = isComplete && isLater && (isDeep || !before.needsDeepRun);
-  const counts = { ...run.differences };
-  if (!isReplacing)
-    for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
-  const last = { endedMillis: nowMillis, isDeep, isComplete, entities: run.entities, findings };
-  return {
-    ...before,
-    ...(!run.position && { last }),
-    ...(isComplete && { completeMillis: nowMillis }),
-    ...(hasFound && { foundMillis: nowMillis }),
-    differences: counts,
-    needsDeepRun: (isDeep && findings > 0) || (!isReplacing && before.needsDeepRun),
-  };
-}
-
 function signedText({ type = '', isDeep }: VerificationRequest, body: string): string {
   return `verification ${isDeep} ${type} ${body}`;
-}
-
-/**
- * Decodes stored JSON.
- *
- * @returns `undefined` if there is no text, or another release has written it
- */
-function decodeOrNothing<T>(codec: Codec<T>, json: string | undefined): T | undefined {
-  try {
-    return json === undefined ? undefined : codec.decode(parseJson(json) as Json);
-  } catch {
-    return undefined;
-  }
 }

@@ -319,22 +319,6 @@ describe('a verification', () => {
     expect(read / world.databases.size).toBeLessThanOrEqual(2 * 40);
   });
 
-  it('runs deeply in the background without repairing, and a shallow run does not refute it', async () => {
-    const world = await worldWith(['a'], { timing: new Map([['us', { verifyMillis: 2_000 }]]) });
-    damage(world, 'a', 'event deleted');
-    const { verificationRecords } = world.databases.get('us')!;
-    const hasFound = (): boolean => verificationRecords.get('results')?.includes('"findings":1') === true;
-    expect(await world.clock.runUntil(hasFound, 20_000), 'a background run finds the damage').toBe(true);
-    expect(await found(world, shallow)).toEqual({});
-    expect((await resultsOf(world)).differences.log).toBe(1);
-    expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
-    await repair(world, 'a');
-    await world.clock.until(
-      () => verificationRecords.get('results')?.includes('"log":0') === true,
-      'a run refutes it',
-    );
-  });
-
   it('does not refute a difference that was found after it had begun', async () => {
     const world = await worldWith(['a'], { types: new Map([...likes, ['more', { ...type, name: 'more' }]]) });
     const { next } = await world.run(world.region('us').verifications.step(shallow));

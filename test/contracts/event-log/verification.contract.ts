@@ -20,6 +20,8 @@ export function verificationContract(opened: Opened): void {
       rows.slice(0, 1),
     );
     expect(await log.verification.hasRows([cart('c'), cart('d'), cart('b')])).toEqual([true, false, true]);
+    // The statistics of Postgres can be late.
+    expect(await log.verification.estimateEntities()).toBeGreaterThanOrEqual(0);
   });
 
   test('reads events after a gap, and restores a missing and a damaged one', async () => {

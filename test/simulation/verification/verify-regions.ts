@@ -46,6 +46,13 @@ export async function verifyRegions(world: SimWorld, region: string, isDeep: boo
 export async function verifyUndamaged(world: SimWorld, region: string): Promise<string | undefined> {
   const { findings, whyIncomplete } = await verifyRegions(world, region, true);
   check(findings.length === 0, `INV-4: a verification finds ${JSON.stringify(findings)}`);
+  const { observer, telemetry } = world;
+  check(
+    observer.isForked ||
+      observer.hasLostDecisions ||
+      !telemetry.messages.has('the verification has found a difference'),
+    '§18: a background verification has raised a false alarm',
+  );
   return whyIncomplete;
 }
 

@@ -316,6 +316,7 @@ export class SimWorld {
       telemetry: this.telemetryOf(id),
       timing: {
         ...(this.shape.compactsEvents ? retentionTiming : simTiming),
+        ...(this.shape.verifies && { verifyMillis: 1_000 }),
         publishIntervalMillis: this.random.pick(publishIntervalsMillis),
       },
       limits: this.shape.limits,

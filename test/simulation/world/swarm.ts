@@ -97,6 +97,8 @@ export interface Shape {
   readonly archive?: string;
   /** All types have `publish`, and an event. */
   readonly publishes?: boolean;
+  /** The regions verify in the background. */
+  readonly verifies?: boolean;
   /** They replace the defaults. */
   readonly limits?: Partial<Limits>;
 }
@@ -172,7 +174,9 @@ export function drawSwarm(random: SeededRandom): Swarm {
     keepsSomeEvents: has('erasures'),
     ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
     publishes: has('publishing'),
+    verifies: has('repair'),
     limits: {
+      verificationStepEventsMax: 20,
       ...(has('patches') && { largeEntityBytes: 150 }),
       ...(has('fullBuffers') && { reorderBufferBytesMax: 0 }),
     },

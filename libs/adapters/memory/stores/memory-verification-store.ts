@@ -37,6 +37,10 @@ export class MemoryVerificationStore implements VerificationStore {
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 
+  async estimateEntities(): Promise<number> {
+    return this.database.entities.size;
+  }
+
   async hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]> {
     return entities.map((entity) => this.database.entities.has(entityKey(entity)));
   }

@@ -175,3 +175,20 @@ test('an inspection also checks the content while a migration is pending', async
     { problem: expect.stringContaining(`belongs to region 'eu'`) },
   ]);
 });
+
+test('only the doctor recommends data checksums', async () => {
+  const log = await open();
+  const doctor = async () => (await inspectDatabase({ url: database.url, region: 'eu', shards: 4 })).problems;
+  const advice = expect.objectContaining({
+    severity: 'warning',
+    remedy: expect.stringContaining('pg_checksums'),
+  });
+  expect(await doctor()).not.toContainEqual(advice);
+  // A running server cannot turn them off.
+  await database.superuser.query(`
+    alter function pg_catalog.current_setting(text) rename to real_setting;
+    create function pg_catalog.current_setting(text) returns text language sql
+    return case $1 when 'data_checksums' then 'off' else real_setting($1) end`);
+  expect(await doctor()).toContainEqual(advice);
+  expect(await log.findProblems()).not.toContainEqual(advice);
+});

@@ -43,6 +43,7 @@ export async function inspectDatabase(
       const problems = [
         ...(await checkDatabase(client, needs, isPooled)),
         ...encryptionProblems(client as Client),
+        ...(await checksumProblems(client)),
       ];
       const content = problems.some(({ severity }) => severity === 'error')
         ? nothing
@@ -73,6 +74,18 @@ function* encryptionProblems({ host, ssl }: Client): Iterable<DeploymentProblem>
       `the connection to ${host} is not encrypted`,
       'set sslmode=verify-full in ATOLL_POSTGRES_URL, unless the network encrypts the traffic',
     );
+}
+
+/** A running process does not report this either: it is a recommendation, and some managed services do not offer it. */
+async function checksumProblems(client: ClientBase): Promise<readonly DeploymentProblem[]> {
+  const { rowCount } = await client.query(`select where current_setting('data_checksums') = 'off'`);
+  if (rowCount === 0) return [];
+  return [
+    warning(
+      'Postgres has no data checksums, so it does not notice when a disk damages old data',
+      'stop Postgres and run "pg_checksums --enable", unless the storage has its own checksums',
+    ),
+  ];
 }
 
 function problemOf(thrown: unknown): DeploymentProblem {

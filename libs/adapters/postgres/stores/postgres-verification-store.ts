@@ -34,6 +34,12 @@ const readEntityRows: Statement = {
   binaryColumns: [false, false, true, true, false, false],
 };
 
+/** `reltuples` is as old as the last vacuum, and the live count starts at 0 after a crash or in a clone. */
+const estimateRows: Statement = {
+  name: 'atoll_estimate_entities',
+  text: `select greatest(reltuples::int8, pg_stat_get_live_tuples(oid)) from pg_class where oid = 'atoll.entity'::regclass`,
+};
+
 const findRows: Statement = {
   name: 'atoll_has_rows',
   text: `
@@ -130,6 +136,11 @@ export class PostgresVerificationStore implements VerificationStore {
       ...(conflicts !== null && { conflicts: conflicts as string }),
       ...(Number(needsDecision) === 1 && { needsDecision: true }),
     }));
+  }
+
+  async estimateEntities(): Promise<number> {
+    const [row] = await this.context.reads.run(estimateRows, []);
+    return Number(row?.[0]);
   }
 
   async hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]> {

@@ -21,6 +21,8 @@ export interface EntityReplacement {
 export interface VerificationStore {
   /** The rows of a type in id order, from the id `from` on. An entity that has a base snapshot and no row has an empty state. */
   entityRows(type: string, from: string, size: PageSize): Promise<readonly EntityRow[]>;
+  /** About how many rows all types have. It reads no row, and returns 0 if the database has no statistics. */
+  estimateEntities(): Promise<number>;
   /** Whether each entity has a row, in the order of the entities. */
   hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
   /** Stores an event below the cursor of its stream, in place of a damaged or missing one. */
