@@ -177,9 +177,11 @@ create table atoll.discarded_event (
   primary key (shard, actor, seq)
 );
 create index discarded_event_mutation on atoll.discarded_event (mutation_id);
+-- For compaction and erasure. The expressions leave the planner one index for each statement.
+create index discarded_event_type on atoll.discarded_event ((entity_type || ''), (shard + 0), (actor + 0), (seq + 0));
+create index discarded_event_entity on atoll.discarded_event (entity_type, entity_id, (actor + 0), (seq + 0));
 
--- Recent mutation ids, to recognize retried commands (PROTOCOL §5). The index on created_millis is a B-tree: a BRIN
--- index needs bitmap scans, which the sessions disable, and reused heap pages hold rows of all ages.
+-- Recent mutation ids, to recognize retried commands (PROTOCOL §5).
 create table atoll.mutation (
   seq bigint not null,
   created_millis bigint not null,
@@ -198,7 +200,9 @@ create table atoll.mutation (
   caller text collate "C" not null,
   primary key (origin, id, caller, group_index, actor, use_number)
 );
-create index mutation_created on atoll.mutation (created_millis);
+-- By stream, so that the cleaner can skip a stream whose records must stay. The expression keeps the planner from using
+-- this index for lookups by id.
+create index mutation_created on atoll.mutation (shard, (actor + 0), created_millis);
 
 -- Per shard and Kafka cluster: the last event of this region that is known to be published there.
 create table atoll.published_offset (
@@ -225,7 +229,7 @@ create table atoll.entity (
   id text collate "C" not null,
   state bytea not null,
   value bytea,
-  -- The number of open conflicts per field, or null. Only this column and the next can make an update change an index.
+  -- The number of open conflicts per field, or null. Only this column, the next and is_live can make an update change an index.
   conflicts json,
   -- Whether a user has to decide one of them.
   needs_decision boolean not null default false,
@@ -237,6 +241,8 @@ create table atoll.entity (
   whole_events bigint,
   -- The fields that the last commit may have changed. Null if it wrote the row whole.
   changed_fields text[],
+  -- An index with a condition on value itself would get a new entry with every write.
+  is_live boolean not null generated always as (value is not null) stored,
   primary key (type, id)
 ) with (fillfactor = 70);
 -- lz4 is several times faster than the default, but not every server has it.
@@ -248,6 +254,8 @@ end $$;
 -- The expression keeps the planner from using the primary key instead, which would read all entities of the type.
 create index entity_conflicts on atoll.entity ((type || ''), id) where conflicts is not null;
 create index entity_needs_decision on atoll.entity ((type || ''), id) where needs_decision;
+-- Deleted entities keep their rows for ever. TTL, lists and the builds of indexes do not read them.
+create index entity_live on atoll.entity ((type || ''), id) where is_live;
 
 -- For each entity with a long history: its state after its oldest events. This is only a cache, so the table can be
 -- emptied at any time.
@@ -275,7 +283,10 @@ create table atoll.entity_index (
   hash text collate "C" unique,
   definition text not null,
   -- The last id that the build has passed. Null when the index is ready.
-  built_to text collate "C" default ''
+  built_to text collate "C" default '',
+  -- The last entry that the removal has deleted.
+  deleted_to_key bytea,
+  deleted_to_id text collate "C"
 ) with (fillfactor = 20);
 
 -- The entries of all indexes. key is atoll.group_key followed by atoll.sort_key, and id is the id of an entity.
@@ -366,7 +377,8 @@ create table atoll.erasure (
   primary key (shard, actor, seq)
 );
 create index erasure_entity on atoll.erasure (entity_type, entity_id);
-create index erasure_open on atoll.erasure (shard, actor, seq) where completed_at is null;
+-- The expression keeps the planner from using the primary key instead, which would read all completed erasures.
+create index erasure_open on atoll.erasure (shard, actor, (seq + 0)) where completed_at is null;
 `;
 
 /** Records that wait for their public topic (PROTOCOL §19). */

@@ -50,16 +50,20 @@ export interface CopiedTable {
   readonly sqlName: string;
   /** The columns of the primary key, quoted. */
   readonly keys: readonly string[];
+  /** The columns that an insert fills, quoted: all except the generated ones. */
+  readonly columns: readonly string[];
   /** SQL for the size of a row, which does not read a large `bytea`. */
   readonly size: string;
 }
 
 /** Describes the tables that a bootstrap copies, sorted by name. */
 export async function copiedTables(client: ClientBase): Promise<readonly CopiedTable[]> {
-  const { rows } = await client.query<{ name: string; keys: string[]; sizes: string[] }>(
+  const { rows } = await client.query<{ name: string; keys: string[]; columns: string[]; sizes: string[] }>(
     `select relname::text as name,
        array(select format('%I', attname) from unnest(indkey) with ordinality as key (number, place)
              join pg_attribute on attrelid = indrelid and attnum = number order by place) as keys,
+       array(select format('%I', attname) from pg_attribute
+             where attrelid = indrelid and attnum > 0 and attgenerated = '' and not attisdropped) as columns,
        array(select format('coalesce(octet_length(%I%s), 0)::int8', attname,
                            case when atttypid <> 'bytea'::regtype then '::text' end)
              from pg_attribute where attrelid = indrelid and attnum > 0 and attlen < 0 and not attisdropped) as sizes
@@ -67,10 +71,11 @@ export async function copiedTables(client: ClientBase): Promise<readonly CopiedT
      where relnamespace = 'atoll'::regnamespace and relname = any ($1::name[]) order by relname`,
     [copiedNames],
   );
-  return rows.map(({ name, keys, sizes }) => ({
+  return rows.map(({ name, keys, columns, sizes }) => ({
     name,
     sqlName: `atoll.${quoted(name)}`,
     keys,
+    columns,
     size: ['64', ...sizes].join(' + '),
   }));
 }

@@ -91,8 +91,9 @@ export class PostgresBootstrapTarget implements BootstrapTarget {
   }
 }
 
-function insertFrom({ sqlName }: CopiedTable, from: string): string {
-  return `insert into ${sqlName} overriding system value select copied.* from ${from}`;
+function insertFrom({ sqlName, columns }: CopiedTable, from: string): string {
+  const cells = columns.map((column) => `copied.${column}`);
+  return `insert into ${sqlName} (${columns.join()}) overriding system value select ${cells.join()} from ${from}`;
 }
 
 async function discard(client: ClientBase, what: 'tables' | 'all'): Promise<void> {

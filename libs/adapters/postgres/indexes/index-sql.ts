@@ -94,14 +94,8 @@ function replaceEntries({ id, definition }: StoredIndex): string {
 /** Commits wait so long for the rows that a step has locked. */
 const stepMillis = 10;
 
-/**
- * The time for which a step may skip deleted entities before its first lock. They do not count as progress, so the builder
- * pauses after such a step.
- */
-const skipMillis = 1_000;
-
-/** The entities of a larger table are estimated from a sample of so many pages. */
-const countedPagesMax = 10_000;
+/** The entities of a larger table are estimated from a sample of so many pages. A slow disk must read them within one statement. */
+const countedPagesMax = 2_000;
 
 /**
  * One step of a build: adds the entries of the next entities in id order, and stores the progress. It does nothing while another
@@ -118,7 +112,6 @@ export function buildStepSql(index: IndexDefinition): string {
       percent float8;
       deadline timestamptz;
       entity_id text;
-      is_deleted boolean;
       stored bytea;
       parsed jsonb;
     begin
@@ -133,14 +126,11 @@ export function buildStepSql(index: IndexDefinition): string {
         from atoll.entity tablesample system (percent) where type = build.type and value is not null;
       end if;
       <<step>> begin
-        for entity_id, is_deleted in
-          select id, value is null from atoll.entity where type = build.type and id > build.built_to order by id
+        for entity_id in
+          select id from atoll.entity where is_live and type || '' = build.type and id > build.built_to order by id
         loop
-          exit step when clock_timestamp() > coalesce(deadline, statement_timestamp() + interval '${skipMillis} ms');
-          if is_deleted then
-            build.built_to := entity_id;
-            continue;
-          elsif deadline is null then
+          exit step when clock_timestamp() > deadline;
+          if deadline is null then
             select ${presentValue} into stored from atoll.entity where type = build.type and id = entity_id for share;
             deadline := clock_timestamp() + interval '${stepMillis} ms';
           else

@@ -51,7 +51,8 @@ const rowsPerDelete = 10_000;
 
 /**
  * The lock on the row of a base snapshot orders two owners of a shard: only entities in `saved` lose anything. `offset 0` keeps each
- * subquery one lookup in an index, whatever the statistics say.
+ * subquery one lookup in an index, whatever the statistics say. Only one index has the order of a subquery, so the planner cannot
+ * choose the primary key, which would read the whole log.
  */
 const replaceEvents: Statement = {
   name: 'atoll_compact_events',
@@ -80,7 +81,8 @@ const replaceEvents: Statement = {
           where hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
               = hashtextextended(stream.type || E'\\n' || stream.id, 0)
             and event.entity_type = stream.type and event.entity_id = stream.id and event.shard + 0 = $1::int2
-            and event.actor = stream.actor and event.seq <= stream.seq offset 0
+            and event.actor = stream.actor and event.seq <= stream.seq
+          order by event.seq offset 0
         ) as old
         where (stream.name, old.seq) not in (select * from unnest($12::text[], $13::int8[]))
         limit ${rowsPerDelete}
@@ -97,26 +99,40 @@ const replaceEvents: Statement = {
     select count(*) from deleted`,
 };
 
-const deleteDiscardedEvents: Statement = {
-  name: 'atoll_delete_discarded',
-  text: `
+/**
+ * Deletes the next discarded events of one stream. Returns their number, and the position from which to continue, if any. It looks up
+ * an event as an ordered range, which only the primary key can give.
+ *
+ * @param condition must match an index, so that no row of another type or entity is read
+ */
+function deleteDiscardedStatement(name: string, condition: string): Statement {
+  const text = `
     with discarded as (
-      delete from atoll.discarded_event as old
-      using unnest($5::text[], $6::int8[]) as up_to (name, seq) join atoll.actor using (name)
-      where ${isOwner} and old.shard = $1::int2 and old.actor = actor.id and old.seq <= up_to.seq
-        and old.entity_type = $3 and old.entity_id = coalesce($4, old.entity_id)
-      returning old.actor, old.seq, old.entity_type
+      delete from atoll.discarded_event where ${isOwner} and ctid = any (array(
+        select ctid from atoll.discarded_event
+        where ${condition} and shard + 0 = $1::int2 and actor + 0 = (select id from atoll.actor where name = $3)
+          and seq + 0 between $4::int8 and $5::int8
+        order by seq + 0 limit ${rowsPerDelete}))
+      returning actor, seq, entity_type
     ), deleted as (
       delete from atoll.event where ctid = any (array(
         select old.ctid from discarded cross join lateral (
           select ctid from atoll.event
-          where shard = $1::int2 and actor = discarded.actor and seq = discarded.seq offset 0
+          where shard = $1::int2 and actor = discarded.actor and seq between discarded.seq and discarded.seq
+          order by seq offset 0
         ) as old))
       returning 1
     ), raised as (${raiseLastCompacted('select *, 0 as until_millis from discarded')}
     )
-    select count(*) from deleted`,
-};
+    select count(*), (select max(seq) + 1 from discarded having count(*) = ${rowsPerDelete}) from deleted`;
+  return { name, text };
+}
+
+const deleteDiscardedOfType = deleteDiscardedStatement('atoll_delete_discarded', `entity_type || '' = $6`);
+const deleteDiscardedOfEntity = deleteDiscardedStatement(
+  'atoll_delete_discarded_of_entity',
+  'entity_type = $6 and entity_id = $7',
+);
 
 const readLastCompacted: Statement = {
   name: 'atoll_last_compacted',
@@ -179,15 +195,17 @@ export class PostgresCompactionStore implements CompactionStore {
     { type, id }: { readonly type: string; readonly id?: string },
     upTo: VersionVector,
   ): Promise<number> {
-    const vector = [textArray([...upTo.keys()]), int8Array([...upTo.values()])];
-    const [row] = await this.context.reads.run(deleteDiscardedEvents, [
-      shard,
-      ownerEpoch,
-      type,
-      id ?? null,
-      ...vector,
-    ]);
-    return Number(row?.[0]);
+    const [statement, key] =
+      id === undefined ? [deleteDiscardedOfType, [type]] : [deleteDiscardedOfEntity, [type, id]];
+    let total = 0;
+    for (const [actor, last] of upTo) {
+      for (let from = 1; from <= last;) {
+        const [row] = await this.context.reads.run(statement, [shard, ownerEpoch, actor, from, last, ...key]);
+        total += Number(row?.[0]);
+        from = Number(row?.[1] ?? Infinity);
+      }
+    }
+    return total;
   }
 
   async lastCompacted(only?: number): Promise<readonly LastCompacted[]> {

@@ -9,8 +9,8 @@ import {
   storedEvent,
   Writer,
 } from '@atoll/test/contracts/event-log/fixtures.js';
+import { withLog } from '@atoll/test/integration/count-reads.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
-import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 
 let database: ScratchDatabase;
 
@@ -19,16 +19,10 @@ beforeEach(async () => {
 });
 afterEach(() => database.drop());
 
-/** A connection reports its statistics when it closes. */
-async function withLog(work: (log: PostgresEventLog) => Promise<void>): Promise<void> {
-  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1, trustStorage: true });
-  await work(log).finally(() => log.close());
-}
-
 const rowsOf = async (text: string) => (await database.sql.query<unknown[]>({ text, rowMode: 'array' })).rows;
 
 test('reads only the entries of the partial indexes that it returns', async () => {
-  await withLog(async (log) => {
+  await withLog(database, async (log) => {
     const numbers = Array.from({ length: 1_000 }, (_, at) => at + 1);
     await (
       await Writer.of(log)
@@ -61,7 +55,7 @@ test('reads only the entries of the partial indexes that it returns', async () =
 });
 
 test('changes no index for a write that leaves the conflicts of its entity as they are', async () => {
-  await withLog(async (log) => {
+  await withLog(database, async (log) => {
     const writer = await Writer.of(log);
     for (const state of ['1', '2', '3'])
       await writer.write({
@@ -73,7 +67,7 @@ test('changes no index for a write that leaves the conflicts of its entity as th
 });
 
 test('counts the other entities if a column is damaged', () =>
-  withLog(async (log) => {
+  withLog(database, async (log) => {
     const columns = ['null', '{"note:lww":"x"}', '{"note:lww":2}'];
     await (
       await Writer.of(log)

@@ -121,22 +121,25 @@ export function listedColumns(mayBeQuarantined = 'true', isWanted = 'true'): str
 
 export const listedBinaryColumns = [false, false, true, true, false, false];
 
-const readEntityPage: Statement = {
-  name: 'atoll_list_entities',
-  text: `
+/** @param condition must match an index, so that the limit also bounds the rows that the statement visits */
+function entityPageStatement(name: string, condition: string): Statement {
+  const text = `
     select ${listedColumns()}
     from (
       select page.*, sum(${stateBytes}) over (order by id rows unbounded preceding) - ${stateBytes} as before
       from (
         select * from atoll.entity
-        where entity.type = $1 and entity.id > $2 and (entity.value is not null or $5::bool)
+        where ${condition} and entity.id > $2
         order by entity.id limit $3::int8
       ) as page
     ) as entity
     where before = 0 or before < $4::int8
-    order by entity.id`,
-  binaryColumns: listedBinaryColumns,
-};
+    order by entity.id`;
+  return { name, text, binaryColumns: listedBinaryColumns };
+}
+
+const readLivePage = entityPageStatement('atoll_list_entities', `is_live and type || '' = $1`);
+const readPageWithDeleted = entityPageStatement('atoll_list_entities_with_deleted', 'type = $1');
 
 export function readListed(
   type: string,
@@ -238,12 +241,11 @@ export class PostgresEntityStore implements EntityStore {
     withDeleted = false,
   ): Promise<readonly ListedRow[]> {
     const { reads, serverCheck } = this.context;
-    const read = reads.runBinary(readEntityPage, [
+    const read = reads.runBinary(withDeleted ? readPageWithDeleted : readLivePage, [
       (to) => to.text(type, 'utf8'),
       (to) => to.text(after ?? '', 'utf8'),
       (to) => to.int64(limit),
       (to) => to.int64(bytesMax),
-      (to) => to.byte(Number(withDeleted)),
     ]);
     return (await serverCheck.trusted(read)).map((row) => readListed(type, row));
   }

@@ -22,8 +22,8 @@ const readOfEntity: Statement = {
 const readOpen: Statement = {
   name: 'atoll_open_erasures',
   text: `${selectErasures}
-    where shard = $1::int2 and actor = $2 and seq between $3::int8 and $4::int8 and completed_at is null
-    order by seq limit $5::int4`,
+    where shard = $1::int2 and actor = $2 and seq + 0 between $3::int8 and $4::int8 and completed_at is null
+    order by seq + 0 limit $5::int4`,
 };
 
 const complete: Statement = {

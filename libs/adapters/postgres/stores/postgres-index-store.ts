@@ -108,18 +108,29 @@ const selectUnused: Statement = {
 /** Deleting them takes about as long as a step of a build. */
 const deletedEntriesMax = 5_000;
 
-/** Deletes some entries of a removed index, or its row if it has none. Returns a row if it has found such an index. */
+/**
+ * Deletes the next entries of a removed index, or its row if it has none. Returns a row if it has found such an index.
+ *
+ * Deleted entries stay in the primary key until a vacuum. Without a stored position, each step would pass all of them.
+ */
 const deleteEntries: Statement = {
   name: 'atoll_delete_index_entries',
   text: `
     with removed as materialized (
-      select id from atoll.entity_index where hash is null limit 1 for update skip locked
+      select id, coalesce(deleted_to_key, int4send(id)) as after_key, coalesce(deleted_to_id, '') as after_id
+      from atoll.entity_index where hash is null limit 1 for update skip locked
     ), entries as (
       delete from atoll.index_entry where ctid = any (array(
-        select ctid from atoll.index_entry
-        where key >= (select int4send(id) from removed) and key < (select int4send(id + 1) from removed)
-        order by key limit ${deletedEntriesMax}))
-      returning 1
+        select found.ctid from removed cross join lateral (
+          select ctid from atoll.index_entry
+          where (key, id) > (after_key, after_id) and key < int4send(removed.id + 1)
+          order by key, id limit ${deletedEntriesMax}
+        ) as found))
+      returning key, id
+    ), advanced as (
+      update atoll.entity_index set deleted_to_key = last.key, deleted_to_id = last.id
+      from (select key, id from entries order by key desc, id desc limit 1) as last
+      where entity_index.id = (select id from removed)
     ), emptied as (
       delete from atoll.entity_index where id = (select id from removed) and not exists (select from entries)
     )

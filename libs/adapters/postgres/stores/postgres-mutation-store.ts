@@ -18,24 +18,33 @@ const raiseHorizon: Statement = {
 /** Rows per transaction. A long transaction would delay the vacuum of all tables. */
 const rowsPerDelete = 10_000;
 
-/** Reads from the oldest row up to the horizon, so that it does not scan the rows of a whole day each minute. */
+/** The rows of each stream in the first statement. A round reads no more of a stream whose records must stay. */
+const firstPageRows = 32;
+
+/**
+ * Reads a page of the expired records of each stream, the oldest first, and deletes those whose events are stable. Returns their number,
+ * and for each stream to continue its place in the arrays and the time at which its page has ended.
+ *
+ * A stream ends at a page without a stable record. While a region is away, all later records usually wait for it too.
+ */
 const deleteMutations: Statement = {
   name: 'atoll_drop_mutations',
   text: `
-    with deleted as (
-      delete from atoll.mutation where ctid = any (array(
-        select mutation.ctid
-        from atoll.mutation
-        where mutation.created_millis <= $1::int8 and ${isServerChecked} and exists (
-          select from atoll.actor
-          join unnest($2::int2[], $3::text[], $4::int8[]) as stable (shard, actor, seq) on stable.actor = actor.name
-          where actor.id = mutation.actor and stable.shard = mutation.shard and mutation.seq <= stable.seq)
-        order by mutation.created_millis
-        limit ${rowsPerDelete}
-      ))
-      returning 1
+    with page as materialized (
+      select stream.at, found.ctid as place, found.created_millis, found.seq <= stream.stable_seq as is_stable
+      from unnest($2::int2[], $3::text[], $4::int8[], $5::int8[]) with ordinality as stream (shard, name, stable_seq, from_millis, at)
+      cross join lateral (
+        select ctid, created_millis, seq from atoll.mutation
+        where shard = stream.shard and actor + 0 = (select id from atoll.actor where name = stream.name)
+          and created_millis between stream.from_millis and $1::int8
+        order by created_millis limit $6::int8
+      ) as found
+      where ${isServerChecked}
+    ), deleted as (
+      delete from atoll.mutation where ctid = any (array(select place from page where is_stable)) returning 1
     )
-    select count(*) from deleted`,
+    select (select count(*) from deleted), array(
+      select array[at, max(created_millis)]::float8[] from page group by at having count(*) = $6::int8 and bool_or(is_stable))`,
 };
 
 const readHorizon: Statement = {
@@ -62,22 +71,29 @@ export class PostgresMutationStore implements MutationStore {
    */
   async dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number> {
     await this.context.reads.run(raiseHorizon, [String(horizonMillis)]);
-    const rows = [...stable].flatMap(([shard, vector]) =>
-      [...vector].map(([actor, seq]) => ({ shard, actor, seq })),
+    let streams = [...stable].flatMap(([shard, vector]) =>
+      [...vector].map(([actor, seq]) => ({ shard, actor, seq, fromMillis: 0 })),
     );
-    const values = [
-      horizonMillis,
-      int2Array(rows.map(({ shard }) => shard)),
-      textArray(rows.map(({ actor }) => actor)),
-      int8Array(rows.map(({ seq }) => seq)),
-    ];
     let total = 0;
-    for (;;) {
-      const [row] = await this.context.reads.run(deleteMutations, values);
-      const count = Number(row?.[0] ?? 0);
-      total += count;
-      if (count < rowsPerDelete) return total;
+    for (let pageRows = firstPageRows; streams.length > 0;) {
+      const [row] = await this.context.reads.run(deleteMutations, [
+        horizonMillis,
+        int2Array(streams.map(({ shard }) => shard)),
+        textArray(streams.map(({ actor }) => actor)),
+        int8Array(streams.map(({ seq }) => seq)),
+        int8Array(streams.map(({ fromMillis }) => fromMillis)),
+        pageRows,
+      ]);
+      total += Number(row?.[0]);
+      const ends = new Map(row?.[1] as readonly (readonly [at: number, millis: number])[]);
+      streams = streams.flatMap((stream, index) => {
+        const fromMillis = ends.get(index + 1);
+        return fromMillis === undefined ? [] : { ...stream, fromMillis };
+      });
+      // The pages grow with the deleted rows, so the last page of a stream wastes little.
+      pageRows = Math.min(2 * pageRows, Math.ceil(rowsPerDelete / streams.length));
     }
+    return total;
   }
 
   /** Returns 0 before the first `dropMutations`. */

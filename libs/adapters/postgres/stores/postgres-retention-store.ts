@@ -15,14 +15,18 @@ import type { Statement } from '../protocol/binary-query.js';
 import { isOwner } from './postgres-compaction-store.js';
 import type { StoreContext } from './store-context.js';
 
-const newestNumber = '(select coalesce(max(number), 0) from atoll.watermark where shard = $1::int2)';
+/** With `max`, a plan for an empty table reads all watermarks of the shard. */
+const newestNumber =
+  'coalesce((select number from atoll.watermark where shard = $1::int2 order by number desc limit 1), 0)';
 
 const readWatermarks: Statement = {
   name: 'atoll_watermarks',
   text: `
     select watermark.cursors::text, watermark.created_millis, watermark.number
     from unnest($2::int8[]) with ordinality as wanted (age, at)
-    left join atoll.watermark on watermark.shard = $1::int2 and watermark.number = ${newestNumber} - wanted.age
+    left join lateral (
+      select * from atoll.watermark where shard = $1::int2 and number = ${newestNumber} - wanted.age offset 0
+    ) as watermark on true
     order by wanted.at`,
 };
 
@@ -37,12 +41,16 @@ const insertWatermark: Statement = {
     delete from atoll.watermark where shard = $1::int2 and number < (select number from added) - $5::int8`,
 };
 
+/** The inner order makes the planner use the primary key, also in a plan for an empty table. */
 const readEntities: Statement = {
   name: 'atoll_entities_in',
   text: `
-    select distinct entity_id from atoll.event
-    where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2)
-      and seq between $3::int8 and $4::int8 and entity_type = $5
+    select distinct entity_id from (
+      select entity_id from atoll.event
+      where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2)
+        and seq between $3::int8 and $4::int8 and entity_type = $5
+      order by seq offset 0
+    ) as part
     order by entity_id`,
 };
 

@@ -99,12 +99,23 @@ function readDiscarded(row: Row): DiscardedRow & { readonly shard: number } {
   };
 }
 
+/** Reads at most the limit of each stream. */
 const readDiscardedEvents: Statement = {
   name: 'atoll_discarded_events',
   text: `
     select ${discardedColumns}
-    from atoll.discarded_event as discarded join atoll.actor on actor.id = discarded.actor
-    where $1::text[] is null or discarded.mutation_id = any($1)
+    from generate_series(0, $1::int4 - 1) as shards (number) cross join atoll.actor cross join lateral (
+      select * from atoll.discarded_event as one where one.shard = shards.number and one.actor = actor.id order by seq limit $2::int8
+    ) as discarded
+    order by discarded.shard, actor.name, discarded.seq limit $2::int8`,
+};
+
+const readDiscardedOfMutations: Statement = {
+  name: 'atoll_discarded_of_mutations',
+  text: `
+    select ${discardedColumns}
+    from (select * from atoll.discarded_event where mutation_id = any ($1::text[]) offset 0) as discarded
+    cross join lateral (select name from atoll.actor where id = discarded.actor offset 0) as actor
     order by discarded.shard, actor.name, discarded.seq limit $2::int8`,
 };
 
@@ -238,8 +249,11 @@ export class PostgresShardStore implements ShardStore {
     readonly mutationIds?: readonly string[];
     readonly limit: number;
   }): Promise<readonly (DiscardedRow & { readonly shard: number })[]> {
-    const ids = mutationIds ? textArray(mutationIds) : null;
-    return (await this.context.reads.run(readDiscardedEvents, [ids, limit])).map(readDiscarded);
+    const { identity, reads } = this.context;
+    const rows = mutationIds
+      ? await reads.run(readDiscardedOfMutations, [textArray(mutationIds), limit])
+      : await reads.run(readDiscardedEvents, [identity.shards, limit]);
+    return rows.map(readDiscarded);
   }
 
   /** If a shard and cluster occur several times, the last offset is saved. */
