@@ -70,6 +70,19 @@ interface Queue {
   readonly jobs: Map<string, Job>;
 }
 
+/** The scan of one type. The types take turns, so a large or failing one does not delay the others. */
+interface Scan {
+  readonly type: EntityType;
+  /** The next page of the running scan: the id after which it begins, and its time (monotonic clock). */
+  page: { readonly after: string; readonly dueMillis: number } | undefined;
+  /** The earliest start of the next scan. */
+  nextMillis: number;
+}
+
+function dueMillisOf({ page, nextMillis }: Scan): number {
+  return page?.dueMillis ?? nextMillis;
+}
+
 const scanPageRows = 500;
 const scanPageBytesMax = 1024 * 1024;
 /** The first pause between attempts. It doubles up to `retryMillisMax`. */
@@ -82,13 +95,13 @@ const waitMillisMax = 600_000;
 /** Interval at which the wall clock is compared with the monotonic one, and the least difference that counts as a jump. */
 const jumpMillis = 5_000;
 
-/** Runs the due jobs of all tasks, and the scan, in one loop. */
+/** Runs the due jobs of all tasks, and the scans, in one loop. */
 export class Bookkeeping {
   private readonly queues: readonly Queue[];
   private readonly signal = new Signal();
   private running: Promise<void> | undefined;
-  private scan: AsyncGenerator<void> | undefined;
-  private nextScanMillis = Infinity;
+  /** In the order of their turns. */
+  private readonly scans: Scan[];
   /** No job is due before this time. */
   private nextJobMillis = Infinity;
   /** The wall clock minus the monotonic one, at its lowest since the last jump. */
@@ -102,6 +115,9 @@ export class Bookkeeping {
     this.queues = parts.tasks
       .filter(({ concurrency }) => concurrency > 0)
       .map((task) => ({ task, jobs: new Map() }));
+    this.scans = [...context.userTypes.values()]
+      .filter((type) => boundedFields(type).length > 0)
+      .map((type) => ({ type, page: undefined, nextMillis: Infinity }));
   }
 
   start(): void {
@@ -152,7 +168,8 @@ export class Bookkeeping {
   }
 
   private scanWithin(millis: number): void {
-    this.nextScanMillis = Math.min(this.nextScanMillis, this.context.clock.monotonicMillis() + millis);
+    const dueMillis = this.context.clock.monotonicMillis() + millis;
+    for (const scan of this.scans) scan.nextMillis = Math.min(scan.nextMillis, dueMillis);
     this.signal.notify();
   }
 
@@ -163,9 +180,9 @@ export class Bookkeeping {
       const hasBacklog = await this.runDue();
       // The next page could replace jobs that have not had their turn.
       if (hasBacklog) continue;
-      await this.scanPage();
-      if (this.scan) continue;
-      const waitMillis = Math.min(this.nextJobMillis, this.nextScanMillis) - clock.monotonicMillis();
+      if (await this.scanPage()) continue;
+      const waitMillis =
+        Math.min(this.nextJobMillis, ...this.scans.map(dueMillisOf)) - clock.monotonicMillis();
       await this.signal.wait(clock, Math.max(1, Math.min(waitMillis, jumpMillis)));
     }
   }
@@ -231,34 +248,31 @@ export class Bookkeeping {
     job.attempts += 1;
   }
 
-  private async scanPage(): Promise<void> {
-    if (!this.scan && this.nextScanMillis <= this.context.clock.monotonicMillis()) {
-      this.nextScanMillis = Infinity;
-      this.scan = this.scanPages();
-    }
-    try {
-      if (!(await this.scan?.next())?.done) return;
-      // Only a complete scan is a success, because a retry begins with the first page.
-      this.context.jobs.succeeded('escrow scan');
-    } catch (error) {
-      this.context.jobs.failed('escrow scan', error);
-      this.scanWithin(retryMillisMax);
-    }
-    this.scan = undefined;
-  }
-
-  private async *scanPages(): AsyncGenerator<void> {
-    const { log, limits, userTypes } = this.context;
+  /**
+   * Reads the next page of one type. A page that fails is retried.
+   *
+   * @returns false if no page was due
+   */
+  private async scanPage(): Promise<boolean> {
+    const { clock, log, limits, jobs } = this.context;
+    const scan = this.scans.find((one) => dueMillisOf(one) <= clock.monotonicMillis());
+    if (!scan) return false;
+    this.scans.push(...this.scans.splice(this.scans.indexOf(scan), 1));
+    // A scan that is requested from now on has to read all pages again.
+    if (!scan.page) scan.nextMillis = Infinity;
+    const { type, page } = scan;
+    const after = page?.after ?? '';
     const pageRows = Math.min(scanPageRows, limits.bookkeepingEntitiesMax);
-    for (const type of [...userTypes.values()].filter((one) => boundedFields(one).length > 0)) {
-      for (let after: string | undefined; ;) {
-        const rows = await log.entities.listStates(type.name, after, pageRows, scanPageBytesMax);
-        if (rows.length === 0) break;
-        for (const row of rows) this.scheduleStored(type, row);
-        after = rows.at(-1)?.entity.id;
-        yield;
-      }
+    const read = () => log.entities.listStates(type.name, after, pageRows, scanPageBytesMax);
+    const rows = await jobs.attempt('escrow scan', read, type.name);
+    if (rows) {
+      for (const row of rows) this.scheduleStored(type, row);
+      const last = rows.at(-1);
+      scan.page = last && { after: last.entity.id, dueMillis: clock.monotonicMillis() };
+    } else {
+      scan.page = { after, dueMillis: clock.monotonicMillis() + retryMillisMax };
     }
+    return true;
   }
 
   /** Schedules the work for a scanned row. An existing job stays, because it can be newer than the row. */

@@ -1,6 +1,7 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
+import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { BaseSnapshots, Obstacle } from './base-snapshots.js';
@@ -23,7 +24,7 @@ export class Erasures {
   ) {}
 
   /**
-   * Completes the open erasures of a shard that are old enough.
+   * Completes the open erasures of a shard that are old enough. After a failure it continues with the other types, and then throws.
    *
    * @returns the first obstacle
    * @throws LogUnavailable
@@ -34,15 +35,24 @@ export class Erasures {
     const target = await this.parts.watermarks.earlierTarget(shard, historyDaysMin);
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
+    const failures = new Map<string, Error>();
     for (const [actor, to] of target.upTo) {
       for (const { event } of await this.context.log.erasures.openErasures(
         { shard, actor, from: 1, to },
         erasuresMax,
       )) {
-        const found = await this.complete(state, event, target.next);
-        obstacle ??= found;
+        if (failures.has(event.entity.type)) continue;
+        try {
+          const found = await this.complete(state, event, target.next);
+          obstacle ??= found;
+        } catch (error) {
+          if (!isTransient(error)) throw error;
+          failures.set(event.entity.type, error);
+        }
       }
     }
+    const [failure] = failures.values();
+    if (failure) throw failure;
     return obstacle;
   }
 

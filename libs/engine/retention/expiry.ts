@@ -28,6 +28,18 @@ export interface ExpiryParts {
   readonly watermarks: Watermarks;
 }
 
+/** One pass over the entities of a type. After a failure, the next round continues it. */
+interface Scan {
+  /** In monotonic milliseconds. */
+  readonly startedAtMillis: number;
+  /** The events that were old at the start, for each shard of this scan. */
+  readonly oldEvents: Map<number, VersionVector>;
+  /** The id after which the next page begins. */
+  after: string;
+  /** The `after` of the first page with a delete that has to be retried. */
+  retryAfter: string | undefined;
+}
+
 const pageRows = 200;
 const pageBytesMax = 1024 * 1024;
 const submitMillisMax = 5_000;
@@ -39,12 +51,15 @@ const stalenessMillisMax = 2_000;
 
 /**
  * Deletes the entities of types with `expires` that had no write for `historyDays` (PROTOCOL §17). It reads them once a day, so it
- * also finds those whose events were compacted before the type got `expires`.
+ * also finds those whose events were compacted before the type got `expires`. It does not read deleted entities, so a scan reads about
+ * as many rows as were written within `historyDays`.
  */
 export class Expiry {
   private readonly rounds: Interval;
   /** The start of the last complete scan for each key `shard type`, in monotonic milliseconds. */
   private readonly scannedAtMillis = new Map<string, number>();
+  /** By the name of the type. */
+  private readonly unfinishedScans = new Map<string, Scan>();
 
   constructor(
     private readonly context: RegionContext,
@@ -68,12 +83,54 @@ export class Expiry {
   }
 
   private async scan(type: EntityType): Promise<void> {
-    const { clock, log, timing } = this.context;
-    const nowMillis = clock.monotonicMillis();
+    const { log } = this.context;
+    const scan = this.unfinishedScans.get(type.name) ?? (await this.newScan(type));
+    const { oldEvents, startedAtMillis } = scan;
+    this.unfinishedScans.set(type.name, scan);
+    // Nothing can be deleted in such a shard. It stays due, and gets a later scan.
+    for (const shard of oldEvents.keys()) if (!this.freshRegions(shard)) oldEvents.delete(shard);
+    while (oldEvents.size > 0 && !this.rounds.isStopping) {
+      const rows = await log.entities.listEntities(type.name, scan.after, pageRows, pageBytesMax);
+      const last = rows.at(-1);
+      if (!last) break;
+      const areDone = await Promise.all(
+        rows.map((row) => this.deleteIfOld(type, row, oldEvents.get(row.shard))),
+      );
+      if (areDone.includes(false)) scan.retryAfter ??= scan.after;
+      scan.after = last.entity.id;
+    }
+    // The retries end after a day, because the entities before them have aged too.
+    if (scan.retryAfter !== undefined && !this.isDayOld(startedAtMillis)) {
+      scan.after = scan.retryAfter;
+      scan.retryAfter = undefined;
+      return;
+    }
+    this.unfinishedScans.delete(type.name);
+    for (const shard of oldEvents.keys()) this.scannedAtMillis.set(`${shard} ${type.name}`, startedAtMillis);
+  }
+
+  /** A scan reads the entities of all shards. So it includes all possible shards if one of them is due, and otherwise none. */
+  private async newScan(type: EntityType): Promise<Scan> {
+    const startedAtMillis = this.context.clock.monotonicMillis();
+    const isDue = (shard: number): boolean =>
+      this.isDayOld(this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
+    const shards = this.parts.ownedShards.numbers().filter((shard) => this.freshRegions(shard));
+    const oldEvents = await this.readOldEvents(type, shards.some(isDue) ? shards : []);
+    if (![...oldEvents.keys()].some(isDue)) oldEvents.clear();
+    return { startedAtMillis, oldEvents, after: '', retryAfter: undefined };
+  }
+
+  private isDayOld(millis: number): boolean {
+    return this.context.clock.monotonicMillis() - millis >= this.context.timing.historyDayMillis;
+  }
+
+  /** Leaves out the shards that have no old events yet. */
+  private async readOldEvents(
+    type: EntityType,
+    shards: readonly number[],
+  ): Promise<Map<number, VersionVector>> {
     const oldEvents = new Map<number, VersionVector>();
-    for (const shard of this.parts.ownedShards.numbers()) {
-      const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
-      if (ageMillis < timing.historyDayMillis || !this.freshRegions(shard)) continue;
+    for (const shard of shards) {
       try {
         const target = await this.parts.watermarks.target(shard, type.historyDays ?? Infinity);
         if (target) oldEvents.set(shard, target.upTo);
@@ -82,18 +139,7 @@ export class Expiry {
         if (!(error instanceof OperatingError)) throw error;
       }
     }
-    const unfinished = new Set<number>();
-    for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping;) {
-      const rows = await log.entities.listEntities(type.name, after, pageRows, pageBytesMax);
-      if (rows.length === 0) break;
-      const areDone = await Promise.all(
-        rows.map((row) => this.deleteIfOld(type, row, oldEvents.get(row.shard))),
-      );
-      for (const [at, { shard }] of rows.entries()) if (!areDone[at]) unfinished.add(shard);
-      after = rows.at(-1)?.entity.id;
-    }
-    for (const shard of oldEvents.keys())
-      if (!unfinished.has(shard)) this.scannedAtMillis.set(`${shard} ${type.name}`, nowMillis);
+    return oldEvents;
   }
 
   /**

@@ -206,7 +206,8 @@ describe('retention', () => {
       await write(world, 'us', increment);
       await world.clock.advance(historyMillis);
       expect(await problemsOf(world, 'us')).toMatch(/The log is held.*A row is damaged/);
-      expect(storedIn(world, 'us')).toBeGreaterThan(0);
+      // Compaction needs the watermarks, but not the erasures.
+      expect(storedIn(world, 'us') > 0).toBe(read === 'watermarks');
       await write(world, 'us', increment);
       isDamaged = false;
       await world.clock.until(() => storedIn(world, 'us') === 0, 'the events are compacted');

@@ -79,7 +79,7 @@ export class Retention {
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
       this.parts.restartRecords.attend(state);
-      const found = await this.attempt(state);
+      const found = await this.attempt(`shard ${shard}`, () => this.attend(state));
       if (found.length > 0) hindered.add(shard);
       if (this.hindered.has(shard)) holds.push(...found);
     }
@@ -87,15 +87,15 @@ export class Retention {
     reportHolds(this.context.telemetry, holds);
   }
 
-  /** A failure of the job, for example by a timeout or at a damaged row, is also a hold. */
-  private async attempt(state: ShardState): Promise<readonly Hold[]> {
+  /** A failure of the job, for example by a timeout or at a damaged row, is also a hold. It stops no other part. */
+  private async attempt(part: string, work: () => Promise<readonly Hold[]>): Promise<readonly Hold[]> {
     const { jobs } = this.context;
     try {
-      const holds = await this.attend(state);
-      jobs.succeeded('compaction', `shard ${state.shard}`);
+      const holds = await work();
+      jobs.succeeded('compaction', part);
       return holds;
     } catch (error) {
-      jobs.failed('compaction', error, `shard ${state.shard}`);
+      jobs.failed('compaction', error, part);
       return [{ cause: 'database', detail: messageOf(error), events: 1 }];
     }
   }
@@ -114,16 +114,20 @@ export class Retention {
     // A late watermark is a hold only if the shard has something to delete.
     if (late && (types.length > 0 || (await erasures.hasOpen(state))))
       holds.push(...this.holdsOf(state, late));
-    const obstacle = await erasures.completeDue(state);
-    // The number of held events is unknown. 1 keeps the metric above zero.
-    if (obstacle) holds.push({ ...obstacle, events: 1 });
+    const erase = async (): Promise<readonly Hold[]> => {
+      const obstacle = await erasures.completeDue(state);
+      // The number of held events is unknown. 1 keeps the metric above zero.
+      return obstacle ? [{ ...obstacle, events: 1 }] : [];
+    };
+    holds.push(...(await this.attempt(`the erasures of shard ${state.shard}`, erase)));
     if (types.length === 0) return holds;
     const progress = await log.retention.retentionProgress(state.shard);
     for (const [days, ofAge] of Map.groupBy(types, ({ historyDays = Infinity }) => historyDays)) {
       const target = await watermarks.target(state.shard, days);
+      if (!target) continue;
       for (const type of ofAge) {
-        const hold = target && (await this.pass(state, type, target, progress.get(type.name) ?? emptyVector));
-        if (hold) holds.push(hold);
+        const compact = () => this.pass(state, type, target, progress.get(type.name) ?? emptyVector);
+        holds.push(...(await this.attempt(`${type.name} in shard ${state.shard}`, compact)));
       }
     }
     return holds;
@@ -139,10 +143,10 @@ export class Retention {
     type: EntityType,
     target: CompactionTarget,
     passed: VersionVector,
-  ): Promise<Hold | undefined> {
+  ): Promise<readonly Hold[]> {
     const { log } = this.context;
     const { ownedShards, baseSnapshots } = this.parts;
-    if (covers(passed, target.upTo)) return undefined;
+    if (covers(passed, target.upTo) || this.rounds.isStopping) return [];
     // Discarded events were never applied, so no base snapshot has to replace them.
     await log.compaction.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
@@ -153,7 +157,7 @@ export class Retention {
         steps += 1;
         // The next round continues at the saved position. Another `ShardState` means that the shard was lost meanwhile.
         if (steps > stepsMax || this.rounds.isStopping || ownedShards.stateOf(state.shard) !== state)
-          return undefined;
+          return [];
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);
         const ids = await log.retention.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
@@ -165,12 +169,12 @@ export class Retention {
         );
         advanced = new Set(ids);
         if (obstacle)
-          return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
+          return [{ ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) }];
         passed = withDot(passed, { actor, seq: to });
         await log.retention.saveRetentionProgress(ownerOf(state), type.name, passed);
       }
     }
-    return undefined;
+    return [];
   }
 
   /** Explains why no watermark could be added after the given one. */
