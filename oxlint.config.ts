@@ -119,6 +119,7 @@ export default defineConfig<OxlintConfig>({
         'libs/engine/lifecycle/lost-commits.ts',
         'libs/engine/reads/time-cut.ts',
         'libs/engine/replication/publisher.ts',
+        'libs/engine/replication/stored-proofs.ts',
         'libs/engine/shard/event-lookups.ts',
         'libs/engine/verification/build-verification.ts',
         'libs/engine/verification/check-chain.ts',

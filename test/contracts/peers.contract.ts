@@ -27,6 +27,14 @@ const provenEvents = (...events: readonly Uint8Array[]): ProvenEvents => ({ even
 const buffers: readonly NotificationBuffer[] = ['heartbeats', 'acks', 'consensus'];
 
 function fetchesEvents(test: PeersTest): void {
+  it('passes on that a region stores events without a proof', async () => {
+    const eu = await test.join('eu', 0);
+    await test.join('us', 0, {
+      fetch: () => Promise.resolve({ events: [], proof: bytes(), isUnproven: true }),
+    });
+    expect(await test.harness.run(eu.peers.fetch('us', request))).toMatchObject({ isUnproven: true });
+  });
+
   it('fetches events as bytes and in order from the given region', async () => {
     const requests: EventRange[] = [];
     const events = [bytes(0, 255, 128), bytes(), Uint8Array.from({ length: 300_000 }, (_, i) => i & 0xff)];

@@ -97,13 +97,17 @@ export class GrpcPeers implements Peers, LocalProcesses {
     const { fetchEndpoints, fetchSize } = this.peer(region);
     const millisMaxEach = this.options.fetchMillisMax ?? fetchMillisMax;
     const request = { ...range, bytesMax: Math.min(range.bytesMax, fetchSize.bytesMax) };
-    const { events, proof } = await fetchSize.measure(
+    const { events, proof, isUnproven } = await fetchSize.measure(
       millisMaxEach,
       () => callAny<ProvenEvents>(fetchEndpoints, { region, method: 'FetchEvents', request, millisMaxEach }),
       (page) => page.events.reduce((sum, { length }) => sum + length, 0),
     );
     // Copies, because a view would keep the whole response in memory.
-    return { events: events.map((event) => Buffer.from(event)), proof: Buffer.from(proof) };
+    return {
+      events: events.map((event) => Buffer.from(event)),
+      proof: Buffer.from(proof),
+      ...(isUnproven === true && { isUnproven }),
+    };
   }
 
   async request(

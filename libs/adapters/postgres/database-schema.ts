@@ -118,7 +118,8 @@ create table atoll.event (
   prev bytea,
   -- The bytes of the event that follow atoll.event_head.
   body bytea not null,
-  -- Proves the origin of the stream up to this event (PROTOCOL §3). Only the last event of a received record has it.
+  -- Proves the origin of the stream up to this event (PROTOCOL §3). The last event of a received record has it,
+  -- and a few of this region's own events.
   proof bytea not null,
   primary key (shard, actor, seq)
 );

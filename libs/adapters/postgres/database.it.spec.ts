@@ -154,6 +154,12 @@ test('a restored database keeps its outbox and uses no number twice, and a clone
   expect(await (await open({ region: 'us', cloneOf: 'eu' })).outbox.count(9)).toBe(0);
 });
 
+test('the clone of a drained region is not drained', async () => {
+  await (await open()).ownership.setDrained(true);
+  await sql.query('update atoll.region_identity set database_oid = 1');
+  expect(await (await open({ region: 'us', cloneOf: 'eu' })).ownership.isDrained()).toBe(false);
+});
+
 test('no checkpoint is saved before a server that was started is checked', async () => {
   const log = await open();
   const checkpoint = { entity: { type: 'cart', id: '1' }, shard: 0, events: 1, state: '{}' };

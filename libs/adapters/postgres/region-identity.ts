@@ -189,7 +189,6 @@ async function createRegion(
 
 /**
  * Gives this region a database that was cloned or bootstrapped from another region or deployment. It is as new as an empty one, and has most events already.
- * A clone cannot pass on the events that its source had created: a region stores its own events without signatures.
  *
  * @param replaces see `BootstrapTarget.finish`
  */
@@ -208,6 +207,8 @@ export async function takeOverDatabase(
   );
   // The other region publishes these records itself.
   await client.query('delete from atoll.outbox');
+  // An operator has drained the escrow of the other region, not of this one.
+  await client.query(`delete from atoll.setting where name = 'is_drained'`);
   await joinAgain(client, actor, replaces ? { [region]: { actor, replaces, signature: '' } } : {});
   return { deployment, region, actor, shards };
 }

@@ -41,7 +41,7 @@ export function antiEntropyHandlers(
         proven = proofs.withProof(range.actor, await log.events.rangeBytes({ ...range, ...more }));
         if (isLast) break;
       }
-      return proven;
+      return proven.events.length === 0 && events.length > 0 ? { ...proven, isUnproven: true } : proven;
     },
     async cursors(shard) {
       // From the database, because this process may have lost the shard without knowing it.

@@ -402,7 +402,7 @@ export class AntiEntropy {
     if (isRequested || !transport.isConnected()) return false;
     if (transport.isBehind(region, shard)) return true;
     const isBacklog = missing.upTo(range) - nextSeq >= limits.publishRequestEventsMax;
-    return isBacklog && now - receiver.lastDeliveryMillis(region) < this.inFlightMillis(range);
+    return isBacklog && now - receiver.lastBacklogMillis(region) < this.inFlightMillis(range);
   }
 
   private startFetch(range: MissingRange): void {
@@ -482,6 +482,7 @@ export class AntiEntropy {
         );
         // Check again, because the source may have been removed during the fetch.
         if (!fetched || this.dropIfEnding(range, region)) continue;
+        if (fetched.isUnproven) receiver.noteUnproven(region, range.shard, { actor: range.actor, seq: from });
         const { length } = fetched.events;
         if (length > 0) {
           telemetry.count('events_fetched_total', { from: region }, length);

@@ -7,7 +7,7 @@ import { MutationHorizon } from '../shard/known-mutations.js';
 import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
-import { Executor, type Checkpoints } from './executor.js';
+import { Executor, type Checkpoints, type CommitProofs } from './executor.js';
 import { OwnedShards } from './owned-shards.js';
 import { Ownership, type DatabaseChange } from './ownership.js';
 import type { ShardListener } from './shard-listener.js';
@@ -37,6 +37,7 @@ export function buildExecutor(
     owned: { clockGuard, commitHealth, horizon, owners, ownedShards, workQueue },
     memory: { cache, largeEntities, bufferedEvents },
     checkpoints,
+    storedProofs,
     links,
     knowledge,
     onMoved,
@@ -46,6 +47,7 @@ export function buildExecutor(
     readonly owned: ShardWorkParts;
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
+    readonly storedProofs: CommitProofs;
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
     readonly onMoved: () => void;
@@ -69,6 +71,7 @@ export function buildExecutor(
     largeEntities,
     bufferedEvents,
     checkpoints,
+    storedProofs,
     causal,
     links,
     ownedShards,

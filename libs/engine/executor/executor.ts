@@ -56,7 +56,13 @@ export interface Checkpoints {
   grown(shard: number, entity: EntityRef, state: EntityState): void;
 }
 
+/** The part of `StoredProofs` that signs some of this region's events before they are stored. */
+export interface CommitProofs {
+  addTo(events: readonly StoredEvent[]): readonly StoredEvent[];
+}
+
 export interface ExecutorParts {
+  readonly storedProofs: CommitProofs;
   readonly health: Pick<CommitHealth, 'observe' | 'failed'>;
   readonly loader: BatchLoader;
   readonly cache: EntityCache;
@@ -228,7 +234,9 @@ export class Executor {
   }
 
   private async commit({ shards, hasDependents, isLinked }: DecidedBatch): Promise<Sent | Failure> {
-    const commits = shards.flatMap(({ commit }) => (commit ? [commit] : []));
+    const commits = shards.flatMap(({ commit }) =>
+      commit ? [{ ...commit, events: this.parts.storedProofs.addTo(commit.events) }] : [],
+    );
     if (commits.length === 0) return { kind: 'committed', shards, fenced: new Set() };
     try {
       const { fenced } = await this.parts.health.observe(() =>

@@ -34,7 +34,7 @@ export function buildLifecycle(
   context: RegionContext,
   {
     owned: { owners, ownedShards, workQueue },
-    replication: { acceptedActors, consumer, peerTracker, proofs, receiver },
+    replication: { acceptedActors, consumer, peerTracker, proofs, receiver, storedProofs },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { bookkeeping },
     consensus: { leaders, memberships },
@@ -69,6 +69,7 @@ export function buildLifecycle(
     owners,
     antiEntropy,
     acceptedActors,
+    storedProofs,
     actorChanges,
     kafkaBacklog,
     receiver,

@@ -5,7 +5,7 @@
  * store. These waits have no time limit, because giving up would lose writes (PROTOCOL §9). So each function here turns
  * the state of a shard into a problem and its remedy, which `Waits` shows in the status.
  */
-import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { awaitedRegions, requiredVector } from '@atoll/core/lifecycle/join-state.js';
 import { storedLostEvents } from '@atoll/core/lifecycle/shard-actors.js';
@@ -15,7 +15,7 @@ import type { Receiver } from '../replication/receiver.js';
 import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { Wait } from './waits.js';
 
-export type StreamFacts = Pick<Receiver, 'isPaused' | 'blockedAt'>;
+export type StreamFacts = Pick<Receiver, 'isPaused' | 'isUnprovenIn' | 'blockedAt'>;
 type MembershipFacts = Pick<KnownMemberships, 'membershipShard' | 'mayExist'>;
 
 export const pauseRemedy =
@@ -49,6 +49,11 @@ export function fetchWaitOf(
     const waits = `it waits for ${formatDot(next, shard)}, which ${region} stores`;
     if (stoppedStreams.has(next.actor) || receiver.blockedAt(shard).some(({ actor }) => actor === next.actor))
       return { problem: `${waits}, but its stream is blocked here`, remedy: blockRemedy };
+    if (receiver.isUnprovenIn(region, shard, next))
+      return {
+        problem: `${waits} without the signature of ${regionOf(next.actor)}, and so cannot pass on`,
+        remedy: `keep this database, and start the region with a clone of the database of ${region} (ATOLL_CLONE_OF=${region}), as the runbook database-lost describes`,
+      };
     if (receiver.isPaused(shard, next.actor))
       return {
         problem: `${waits}, but its stream is paused here, because too many events are pending or quarantined`,

@@ -6,7 +6,7 @@
  *
  * 1. It asks them to accept the new actor in place of the earlier ones. They report which events they store.
  * 2. It reads its Kafka, fetches the reported events, and records where the events of each earlier actor (its stream)
- *    end.
+ *    end. A clone also fetches the signatures that it is missing.
  * 3. It promises the highest reported epoch (Raft's term), so it cannot vote a second time in an earlier one.
  * 4. It sends the ends to the other regions, applies the events, and saves that it has joined.
  *
@@ -46,10 +46,11 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
 import type { AcceptedActors } from '../replication/accepted-actors.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
+import type { StoredProofs } from '../replication/stored-proofs.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { noteJoinFact, settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { ActorChanges } from './actor-changes.js';
-import { joinWaitOf, type StreamFacts } from './describe-waits.js';
+import { joinWaitOf, silenceOf, type StreamFacts } from './describe-waits.js';
 import type { KafkaBacklog } from './kafka-backlog.js';
 import { isValidReplacementRecord } from './replacement-records.js';
 import { joinSubject, type Waits } from './waits.js';
@@ -60,6 +61,7 @@ export interface JoiningParts {
   readonly owners: ShardOwners;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
   readonly acceptedActors: Pick<AcceptedActors, 'reported'>;
+  readonly storedProofs: Pick<StoredProofs, 'fetchLast'>;
   readonly actorChanges: ActorChanges;
   readonly kafkaBacklog: KafkaBacklog;
   readonly receiver: StreamFacts;
@@ -211,6 +213,7 @@ export class Joining {
       case 'fetch':
         for (const [region, { stored }] of reports) antiEntropy.fetchUpTo(region, state.shard, stored);
         await this.untilCovered(state, storedVector, round);
+        if (!(await this.fetchProofs(state))) return postponed;
         return { kind: 'fetched', claim, shard: state, stored: storedVector(state) };
       case 'end-streams': {
         const removed = removedByAll(reports);
@@ -269,6 +272,20 @@ export class Joining {
       isRemoving: state.actors.removed.has(region) || kafkaBacklog.isReadingForRemoval(state, region),
     }));
     return { kind: 'responded', claim, shard: state, reports, others };
+  }
+
+  /**
+   * Lets a clone pass on the last events of its source, which may be lost as soon as this region serves.
+   *
+   * @returns whether that is done. Fetched events bring their own proofs, so they come first
+   */
+  private async fetchProofs(state: ShardState): Promise<boolean> {
+    const { storedProofs, waits } = this.parts;
+    if (!covers(storedVector(state), requiredVector(state.joinState))) return false;
+    const silent = await storedProofs.fetchLast(state);
+    const wait = silent === undefined ? undefined : silenceOf(silent);
+    waits.note(joinSubject(this.context.identity.region), state.shard, 'proofs', wait);
+    return silent === undefined;
   }
 
   /** Waits until a vector of the shard covers what the other regions had stored, or the round is over. */

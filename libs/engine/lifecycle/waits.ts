@@ -60,7 +60,7 @@ export class Waits {
    *
    * @param wait `undefined` ends it
    */
-  note(subject: string, shard: number, part: 'kafka' | 'regions', wait: Wait | undefined): void {
+  note(subject: string, shard: number, part: 'kafka' | 'regions' | 'proofs', wait: Wait | undefined): void {
     const key = `${subject} ${shard} ${part}`;
     if (!wait) return void this.entries.delete(key);
     const now = this.context.clock.monotonicMillis();

@@ -92,6 +92,8 @@ export interface ProvenEvents {
   readonly events: readonly Uint8Array[];
   /** Proves the origin of the last event, and so of all before it, see `OriginProofs`. Empty without events. */
   readonly proof: Uint8Array;
+  /** True if there are no events because the region stores them without a proof. */
+  readonly isUnproven?: boolean;
 }
 
 /**

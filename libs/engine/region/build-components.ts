@@ -319,6 +319,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       owned,
       memory,
       checkpoints: history.checkpoints,
+      storedProofs: replication.storedProofs,
       links,
       knowledge,
       onMoved() {

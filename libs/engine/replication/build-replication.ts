@@ -14,6 +14,7 @@ import { OriginProofs } from './origin-proofs.js';
 import { PeerTracker } from './peer-tracker.js';
 import { Publisher } from './publisher.js';
 import { Receiver } from './receiver.js';
+import { StoredProofs } from './stored-proofs.js';
 
 export type Replication = ReturnType<typeof buildReplication>;
 
@@ -69,6 +70,7 @@ export function buildReplication(
   return {
     peerTracker,
     proofs,
+    storedProofs: new StoredProofs(context, { proofs }),
     missing,
     fallbackWatch,
     acceptedActors,

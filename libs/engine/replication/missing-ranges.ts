@@ -111,6 +111,12 @@ export class MissingRanges {
     return Math.max(0, ...sources.values());
   }
 
+  /** The last missing event of a stream that is believed to exist, or 0 if none is missing. */
+  lastOf(shard: number, actor: Actor): number {
+    const range = this.byStream.get(streamKey(shard, actor));
+    return range ? this.upTo(range) : 0;
+  }
+
   /** The region has not delivered an event that it claims to store. Its claims are ignored for a while. */
   notDelivered(range: MissingRange, region: string, nowMillis: number): void {
     range.sources.delete(region);

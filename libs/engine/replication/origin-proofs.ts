@@ -94,7 +94,7 @@ export class OriginProofs {
    * Events of one stream, up to the last one whose origin this region can prove.
    *
    * This region can sign any of its own events. For those of another region, it has only the proofs that it received:
-   * one with the last event of each record or fetched range.
+   * one with the last event of each record or fetched range. `StoredProofs` provides those of a clone.
    */
   withProof(actor: Actor, events: readonly EventBytes[]): ProvenEvents {
     const last = events.at(-1);

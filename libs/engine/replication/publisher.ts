@@ -175,11 +175,18 @@ export class Publisher {
     await Promise.all(this.running);
   }
 
-  /** Starts to publish a shard, from the offsets that its last owner saved. */
+  /**
+   * Starts to publish a shard, from the offsets that its last owner saved.
+   *
+   * A cluster without an offset belongs to a new region, and starts where the slowest cluster is. That region has the
+   * earlier events from a clone, or fetches them. Sending the whole log would delay new events for hours.
+   */
   acquired(state: ShardState, offsets: ReadonlyMap<string, number>): void {
     this.states.set(state.shard, state);
+    const known = this.clusters.flatMap(({ region }) => offsets.get(region) ?? []);
+    const lowest = known.length > 0 ? Math.min(...known) : 0;
     for (const { region, queue } of this.clusters)
-      queue.addShard(state.shard, offsets.get(region) ?? 0, state.fence.lastSeq);
+      queue.addShard(state.shard, offsets.get(region) ?? lowest, state.fence.lastSeq);
     this.wakeAll();
   }
 
@@ -444,10 +451,13 @@ export class Publisher {
    */
   private acknowledged(cluster: Cluster, run: PublishRun, sentTo: number): void {
     cluster.queue.acknowledged(run, sentTo);
-    const offsets = this.clusters.map(({ queue }) => queue.publishedOffset(run.shard));
-    const offsetEverywhere = Math.min(...offsets);
+    const offsetEverywhere = this.lowestOffset(run.shard);
     this.recent.dropUpTo(run.shard, offsetEverywhere);
     if ((this.packed.get(run.shard)?.to ?? Infinity) <= offsetEverywhere) this.packed.delete(run.shard);
+  }
+
+  private lowestOffset(shard: number): number {
+    return Math.min(...this.clusters.map(({ queue }) => queue.publishedOffset(shard)));
   }
 
   private async eventsOf(range: PublishRange): Promise<readonly EventBytes[]> {
@@ -505,9 +515,11 @@ export class Publisher {
 
   private changedOffsets(): { readonly shard: number; readonly cluster: string; readonly seq: number }[] {
     const changed: { readonly shard: number; readonly cluster: string; readonly seq: number }[] = [];
-    for (const { region, queue } of this.clusters) {
-      for (const shard of queue.shardNumbers()) {
-        const seq = queue.publishedOffset(shard);
+    for (const region of this.context.origins) {
+      const queue = this.clusters.find((cluster) => cluster.region === region)?.queue;
+      for (const shard of this.ownCluster.queue.shardNumbers()) {
+        // A closed region has no cluster. Its offset follows the others, so it starts like a new region if it returns.
+        const seq = queue?.publishedOffset(shard) ?? this.lowestOffset(shard);
         if (this.saved.get(`${shard} ${region}`) !== seq) changed.push({ shard, cluster: region, seq });
       }
     }

@@ -87,6 +87,8 @@ export class Receiver {
   private readonly heads = new Map<number, Map<Actor, StoredCursor>>();
   /** The sequence number of an event that has arrived and cannot be stored, by shard and actor. */
   private readonly blocked = new Map<number, Map<Actor, number>>();
+  /** The sequence number of an event that a region stores without a proof, by shard, and then by that region and the actor. */
+  private readonly unproven = new Map<number, Map<string, number>>();
   /** The events that have arrived and were not queued, by shard and actor. */
   private readonly deferred = new Map<number, Map<Actor, DeferredSeqs>>();
   /** The actors that the events of each region have referred to. */
@@ -95,8 +97,8 @@ export class Receiver {
   private readonly creators = new Map<string, Set<Actor>>();
   /** The databases that take part in each shard. Events of replaced ones are not taken from Kafka any more. */
   private readonly actors = new Map<number, ShardActors>();
-  /** The time of Kafka's last delivery from each region, in monotonic milliseconds. */
-  private readonly deliveredAt = new Map<string, number>();
+  /** The time of Kafka's last delivery from a backlog of each region, in monotonic milliseconds. */
+  private readonly backlogDeliveredAt = new Map<string, number>();
 
   constructor(
     private readonly context: RegionContext,
@@ -137,7 +139,8 @@ export class Receiver {
         for (const { event } of events) this.noteDeferred(record.shard, event.dot, 'dropped');
         continue;
       }
-      if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
+      if (events[0] && this.isFromBacklog(events[0].event))
+        this.backlogDeliveredAt.set(record.origin, clock.monotonicMillis());
       const actors = this.actors.get(record.shard);
       // Late records of a replaced database must not extend its stream beyond the end that the regions agree on.
       const taken = events.filter(
@@ -235,9 +238,17 @@ export class Receiver {
     return bytes >= this.context.limits.unappliedBytesMax;
   }
 
-  /** The time when Kafka last delivered events of a region, in monotonic milliseconds. */
-  lastDeliveryMillis(region: string): number {
-    return this.deliveredAt.get(region) ?? -Infinity;
+  /**
+   * Whether the origin has reported many later events, so its publisher is catching up. A new event says nothing about the
+   * missing ones before it: Kafka may have lost them, or the publisher has started after them.
+   */
+  private isFromBacklog({ shard, dot: { actor, seq } }: Event): boolean {
+    return this.parts.missing.lastOf(shard, actor) - seq >= this.context.limits.publishRequestEventsMax;
+  }
+
+  /** The time when Kafka last delivered events from a backlog of a region, in monotonic milliseconds. */
+  lastBacklogMillis(region: string): number {
+    return this.backlogDeliveredAt.get(region) ?? -Infinity;
   }
 
   /** The next seq of a stream that has not arrived. */
@@ -338,6 +349,7 @@ export class Receiver {
     this.heads.delete(shard);
     this.actors.delete(shard);
     this.blocked.delete(shard);
+    this.unproven.delete(shard);
     this.deferred.delete(shard);
     this.reorderBuffer.dropShard(shard);
     this.groups.dropShard(shard);
@@ -475,6 +487,20 @@ export class Receiver {
     return Array.from(this.blocked.get(shard) ?? [], ([actor, seq]) => ({ actor, seq })).filter(
       ({ actor, seq }) => this.nextSeq(shard, actor) === seq,
     );
+  }
+
+  /** Records that a region stores an event, and has no proof with which to send it. */
+  noteUnproven(region: string, shard: number, { actor, seq }: Dot): void {
+    // A faulty region could invent any number of actors (INV-15).
+    const { limits, origins } = this.context;
+    const streams = getOrPut(this.unproven, shard, () => new Map<string, number>());
+    if (streams.size > limits.actorsPerRegionMax * origins.length ** 2) streams.clear();
+    streams.set(`${region} ${actor}`, seq);
+  }
+
+  /** Whether the stream cannot continue with this event, or with the rest of its group, because the region has no proof. */
+  isUnprovenIn(region: string, shard: number, { actor, seq }: Dot): boolean {
+    return (this.unproven.get(shard)?.get(`${region} ${actor}`) ?? 0) >= seq;
   }
 
   /** Whether the event has been queued before. Kafka delivers at least once, and a range may be fetched twice. */

@@ -47,6 +47,20 @@ export function readsContract(opened: Opened): void {
     ]);
   });
 
+  test('adds a proof to one stored event', async () => {
+    const { log, other } = opened();
+    const writer = await Writer.of(log);
+    const { actor } = log.identity;
+    await writer.write({
+      events: [1, 2, 3].map((seq) => storedEvent({ dot: { actor, seq }, entity: cart('1') })),
+    });
+    await log.events.saveProof(0, { actor, seq: 2 }, Uint8Array.of(0, 255));
+    await log.events.saveProof(0, { actor, seq: 4 }, Uint8Array.of(1));
+    await log.events.saveProof(1, { actor, seq: 1 }, Uint8Array.of(1));
+    const stored = await other.events.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 });
+    expect(stored.map(({ proof }) => proof && [...proof])).toEqual([undefined, [0, 255], undefined]);
+  });
+
   test('limits a range by count and by bytes, but always returns the first event', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);

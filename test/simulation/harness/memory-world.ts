@@ -27,6 +27,8 @@ import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
 import { wrapStores } from './wrap-stores.js';
 
 export interface MemoryWorldOptions {
+  /** Regions that do not run, and are in no settings before `putIn`. */
+  readonly notConfigured?: readonly string[];
   readonly regions: readonly string[];
   readonly types?: EntityTypes;
   readonly shards?: number;
@@ -132,7 +134,8 @@ export class MemoryWorld {
       copies: (cluster) => (this.losingClusters.has(cluster) ? 0 : 1),
     });
     this.network = new MemoryNetwork({ regions, clock: this.clock, links: this.links });
-    for (const region of regions) if (!options.notStarted?.includes(region)) this.join(region);
+    this.network.regions = regions.filter((region) => !options.notConfigured?.includes(region));
+    for (const region of this.network.regions) if (!options.notStarted?.includes(region)) this.join(region);
     for (const region of options.regionsWithTwoProcesses ?? []) this.join(region, 2);
   }
 
@@ -156,13 +159,24 @@ export class MemoryWorld {
 
   /** Stops a region for good, and restarts the others with settings that do not name it any more. */
   async takeOut(region: string): Promise<void> {
-    this.network.regions = this.network.regions.filter((other) => other !== region);
+    await this.restartWith(this.network.regions.filter((other) => other !== region));
+    this.databases.delete(region);
+  }
+
+  /** Starts a new or closed region with its database, and restarts the others with settings that name it. */
+  putIn(database: MemoryDatabase): Promise<void> {
+    const { region } = database.identity;
+    this.databases.set(region, database);
+    return this.restartWith([...this.network.regions, region]);
+  }
+
+  private async restartWith(regions: readonly string[]): Promise<void> {
+    this.network.regions = regions;
     for (const [name, process] of this.processes) {
       await this.run(process.stop());
       for (const peers of this.network.of(name)) peers.crash();
     }
     this.processes.clear();
-    this.databases.delete(region);
     for (const other of this.network.regions) this.join(other);
     await this.run(Promise.all([...this.processes.values()].map((process) => process.start())));
   }
@@ -179,6 +193,15 @@ export class MemoryWorld {
   emptyDatabase(region: string): MemoryDatabase {
     const nowMillis = (): number => this.clock.wallMillis();
     return MemoryDatabase.created({ region, actor: this.newActor(region), shards: this.shards, nowMillis });
+  }
+
+  /** A backup of the database of `source`, after `region` has adopted it with `ATOLL_CLONE_OF`. */
+  cloneDatabase(source: string, region: string): MemoryDatabase {
+    const clone = this.databases.get(source)?.copy();
+    assert(clone !== undefined, `there is no region ${source}`);
+    clone.identity = { ...clone.identity, region };
+    clone.replaceActor(this.newActor(region), undefined);
+    return clone;
   }
 
   private newActor(region: string): string {
@@ -243,7 +266,9 @@ export class MemoryWorld {
       address,
       types,
       allRegions: this.network.regions,
-      closedRegions: this.options.regions.filter((one) => !this.network.regions.includes(one)),
+      closedRegions: this.options.regions.filter(
+        (one) => !this.network.regions.includes(one) && !this.options.notConfigured?.includes(one),
+      ),
       ...(this.options.voters && { voters: this.options.voters }),
       preferredLeader: this.options.preferredLeader,
       protocol: protocols?.get(name) ?? protocols?.get(region),

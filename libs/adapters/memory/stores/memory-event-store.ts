@@ -1,4 +1,4 @@
-import { compareDots, dotKey } from '@atoll/core/clocks/dot.js';
+import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
@@ -49,6 +49,11 @@ export class MemoryEventStore implements EventStore {
     return this.recordsIn(range)
       .filter(({ seq }, index) => seq === range.from + index)
       .map(({ entity, bytes, hash, proof }) => ({ event: { entity }, bytes, hash, ...(proof && { proof }) }));
+  }
+
+  async saveProof(shard: number, { actor, seq }: Dot, proof: Uint8Array): Promise<void> {
+    const [record] = this.recordsIn({ shard, actor, from: seq, limit: 1, bytesMax: Infinity });
+    if (record?.seq === seq) Object.assign(record, { proof });
   }
 
   async eventRows(range: EventRange): ReturnType<EventStore['eventRows']> {

@@ -1,3 +1,4 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
@@ -182,6 +183,13 @@ const readEventRows = rangeStatement(
   [true, false, false, false, false, false],
 );
 
+const updateProof: Statement = {
+  name: 'atoll_save_proof',
+  text: `
+    update atoll.event set proof = decode($4::text, 'hex')
+    where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2) and seq = $3::int8`,
+};
+
 export class PostgresEventStore implements EventStore {
   constructor(private readonly context: StoreContext) {}
 
@@ -236,6 +244,10 @@ export class PostgresEventStore implements EventStore {
   async rangeBytes(of: EventRange): Promise<readonly EventBytes[]> {
     const rows = await this.context.reads.runBinary(readRangeBytes, parametersOfRange(of));
     return rows.filter((row, index) => Number(row.at(-1)) === of.from + index).map(readEventBytes);
+  }
+
+  async saveProof(shard: number, { actor, seq }: Dot, proof: Uint8Array): Promise<void> {
+    await this.context.reads.run(updateProof, [shard, actor, seq, Buffer.from(proof).toString('hex')]);
   }
 
   async eventRows(range: EventRange): Promise<readonly StreamRow[]> {

@@ -155,7 +155,7 @@ async function readEvents(
       room -= Math.max(part.bytes, limits.bootstrapPageBytesMax / readsPerPageMax);
       events += part.count;
       if (!part.last) continue;
-      // A region stores its own events without proofs. The target needs them to pass these events on.
+      // Few of a region's own events have a stored proof. The target needs one for the last event to pass it on.
       const [proof] = regionOf(actor) === identity.region ? proofs.create([part.last.hash]) : [];
       parts.push({ rows: part.rows, ...(proof && { proof: hashing.base64Url(proof) }) });
     }

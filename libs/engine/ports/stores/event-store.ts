@@ -91,6 +91,8 @@ export interface EventStore {
   ): Promise<readonly ArrivedRow[]>;
   /** Committed events of a stream, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
   rangeBytes(range: EventRange): Promise<readonly EventBytes[]>;
+  /** Adds the proof of its origin to an event, if it is stored. A proof is valid whichever process owns the shard. */
+  saveProof(shard: number, dot: Dot, proof: Uint8Array): Promise<void>;
   /** The next stored events of a stream, also after a gap. */
   eventRows(range: EventRange): Promise<readonly StreamRow[]>;
 }
