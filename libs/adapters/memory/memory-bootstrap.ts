@@ -178,7 +178,7 @@ export class MemoryBootstrapTarget implements BootstrapTarget {
     }
     const own = { identity, indexes, indexBuildStep, serverStart, renewals: 0, bootstrapping: undefined };
     const { catalog } = database;
-    Object.assign(database, tables, own);
+    Object.assign(database, tables, own, { isDrained: false });
     for (const [type, { entry }] of catalog)
       database.storeInCatalog(withOwnDeclared(database.catalog.get(type)?.entry, entry));
     database.replaceActor(this.newActor(), replaces);

@@ -248,10 +248,10 @@ export class Observer {
     this.isForked = true;
   }
 
-  /** A bootstrapped database shows what its source had applied, without a commit. */
-  databaseBootstrapped(region: string): void {
+  /** A bootstrapped or cloned database shows what its source had applied, without a commit. */
+  databaseCopied(region: string, how: 'bootstrapped' | 'cloned'): void {
     const { memory } = this.world.database(region);
-    this.world.tally('database bootstrapped');
+    this.world.tally(`database ${how}`);
     this.bootstrapped.add(region);
     for (const { entity, state } of memory.entities.values())
       this.oracle.recordShown(region, entity, seenOf(state));

@@ -9,6 +9,8 @@ interface Scene {
   readonly operator: Operator;
   readonly random: SeededRandom;
   readonly region: string;
+  /** Whether a destroyed database is replaced by a clone. */
+  readonly usesClone: boolean;
 }
 
 /** Events after which a region needs an operator. Each resolves when nothing but the operator's work is left. */
@@ -21,15 +23,18 @@ const disasters: Partial<Record<Feature, (scene: Scene) => Promise<void>>> = {
 
 /** Causes each disaster of the run once, at a random time and in a random region. They may overlap. */
 export async function causeDisasters(
-  { world, operator, random }: Omit<Scene, 'region'>,
+  { world, operator, random }: Omit<Scene, 'region' | 'usesClone'>,
   { features, spanMillis }: Swarm,
 ): Promise<void> {
+  const drawn = features.filter((feature) => disasters[feature]);
   const cause = async (feature: Feature): Promise<void> => {
     const own = random.branch(feature);
+    // With another disaster, the source could be lost before its clone has joined. The operator does not know that remedy.
+    const usesClone = drawn.length === 1 && own.branch('cloning').chance(0.4);
     await world.pause(own.between(300, spanMillis / 2));
-    await disasters[feature]?.({ world, operator, random: own, region: own.pick(world.regions) });
+    await disasters[feature]?.({ world, operator, random: own, region: own.pick(world.regions), usesClone });
   };
-  await Promise.all(features.filter((feature) => disasters[feature]).map(cause));
+  await Promise.all(drawn.map(cause));
 }
 
 /** Ends a fault after a random time. */
@@ -71,7 +76,7 @@ async function restore(scene: Scene, { withKafka }: { readonly withKafka: boolea
 }
 
 /** A region loses its database, and perhaps its Kafka. Often it was partitioned before, and has writes that no other region has. */
-async function destroy({ world, operator, random, region }: Scene): Promise<void> {
+async function destroy({ world, operator, random, region, usesClone }: Scene): Promise<void> {
   const reconnect = world.links.separate(region, random.chance(0.75) ? world.others(region) : []);
   await world.pause(random.between(500, 3_000));
   world.tally('database destroyed');
@@ -83,6 +88,7 @@ async function destroy({ world, operator, random, region }: Scene): Promise<void
     isDestroyed: true,
     forMillis: random.between(random.chance(0.75) ? 5_000 : 200, 9_000),
   });
+  if (usesClone) world.cloneVolume(random.pick(world.others(region)), region);
   start();
 }
 

@@ -278,6 +278,20 @@ export class SimWorld {
     this.observer.volumeReplaced(before, database.memory);
   }
 
+  /** Gives a region that is switched off a clone in place of its empty database, if the source has joined. */
+  cloneVolume(source: string, region: string): void {
+    const database = this.database(region);
+    const clone = this.database(source).memory.copy();
+    if (!clone.shards.every(({ actors }) => actors.isJoined)) return;
+    const { identity, serverStart } = database.memory;
+    Object.assign(clone, { identity, serverStart, renewals: 0, isDrained: false });
+    for (const table of clone.shards) table.outbox = [];
+    clone.replaceActor(identity.actor, undefined);
+    database.memory = clone;
+    this.note(`${region} has a clone of the database of ${source}, ${identity.actor}`);
+    this.observer.databaseCopied(region, 'cloned');
+  }
+
   private site(region: string): Site {
     const site = this.sites.get(region);
     assert(site !== undefined, `${region} is a region`);
@@ -405,7 +419,7 @@ export class SimWorld {
         confirmed: () => this.observer.databaseConfirmed(region),
         compacted: (memory, compaction) => this.observer.eventsCompacted(memory, compaction),
         stopped: (memory, reason) => this.observer.lossRecorded(memory, reason),
-        bootstrapped: () => this.observer.databaseBootstrapped(region),
+        bootstrapped: () => this.observer.databaseCopied(region, 'bootstrapped'),
       },
     };
     return site;
