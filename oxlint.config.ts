@@ -114,10 +114,11 @@ export default defineConfig<OxlintConfig>({
       // They read the stream of an actor, and compute no state of an entity from it.
       files: [
         'libs/engine/anti-entropy/anti-entropy-handlers.ts',
+        'libs/engine/entity-log/find-changed-ids.ts',
+        'libs/engine/entity-log/time-cut.ts',
         'libs/engine/feed/change-feed.ts',
         'libs/engine/lifecycle/forks.ts',
         'libs/engine/lifecycle/lost-commits.ts',
-        'libs/engine/reads/time-cut.ts',
         'libs/engine/replication/publisher.ts',
         'libs/engine/replication/stored-proofs.ts',
         'libs/engine/shard/event-lookups.ts',

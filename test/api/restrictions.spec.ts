@@ -371,9 +371,9 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     RemoveRegion: all('dryRun'),
     MoveType: all('abort', 'dryRun'),
     PublishType: all('after', 'dryRun'),
-    DrainEscrow: all('dryRun'),
+    DrainEscrow: all('after', 'dryRun'),
     ResumeEscrow: all('dryRun'),
-    RevokeEscrow: all('dryRun'),
+    RevokeEscrow: all('after', 'dryRun'),
     Repair: { ...all('entity', 'from', 'dryRun'), ...none('events') },
     EraseEntity: all('dryRun'),
   };

@@ -302,7 +302,7 @@ it.concurrent(
     expect(await views('us')).toBe(3);
 
     for (const region of ['us', 'ap']) await hasRemoved(region, 'removed');
-    await until(async () => (await revoke().catch(() => undefined))?.found === 0, patient);
+    await until(async () => (await revoke().catch(() => undefined))?.counters.length === 0, patient);
     // A client that had seen the write learns once that it is lost.
     for (const region of ['us', 'ap']) {
       const rejected = await at(region)

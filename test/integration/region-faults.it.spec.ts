@@ -201,6 +201,6 @@ it('serves without a region that led strong shards and had units, when the setti
     const removals = ['us', 'ap'].map((region) => removeRegion(at(region), { region: 'eu', dryRun: false }));
     expect(await Promise.all(removals)).toMatchObject([{ state: 'removed' }, { state: 'removed' }]);
   }, patient);
-  await vi.waitFor(async () => expect((await revoke()).found).toBe(0), patient);
+  await vi.waitFor(async () => expect(await revoke()).toMatchObject({ counters: [], next: null }), patient);
   await store('ap', 'stock', { field: 'units', op: 'spend', by: 30 });
 });

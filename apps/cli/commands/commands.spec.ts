@@ -3,6 +3,9 @@ import { z } from 'zod';
 import type { Conflict } from '@atoll/api/types.js';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { newMutationId } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
@@ -546,6 +549,23 @@ describe('a command that changes the cluster', () => {
     expect((await atoll(['status'])).out).toContain(resume.join(' '));
     expect((await atoll(resume)).out).toContain('us requests shares again.');
     expect((await atoll(['status'])).out).not.toContain('drained');
+  }, 60_000);
+
+  it('drains more counters than a page has in one run', async () => {
+    const us = createRegionClient({ region: 'us', url: endpoints[0]!.slice('us='.length) });
+    const operations = [{ field: 'units', op: 'increment', by: 1 }];
+    const ids = Array.from({ length: 520 }, (_, at) => `many/${at}`);
+    for (const group of chunksOf(ids, 10))
+      await Promise.all(
+        group.map((id) =>
+          us.change({ type: 'stock', id }, { operations }, { mutationId: newMutationId('us') }),
+        ),
+      );
+    const drain = ['escrow', 'drain', '--region', 'us', '--to', 'eu'];
+    expect((await atoll(drain)).out).toContain('and 320 more\n520 counters');
+    expect(await json(...drain, '--apply')).toMatchObject({ found: 520, moved: 520 });
+    expect(await json(...drain)).toMatchObject({ found: 0 });
+    await atoll(['escrow', 'resume', '--region', 'us', '--apply']);
   }, 60_000);
 });
 

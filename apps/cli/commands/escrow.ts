@@ -1,7 +1,9 @@
 import type { Command } from 'commander';
 import { drainEscrow, resumeEscrow, revokeEscrow, type EscrowOperationResult } from '@atoll/client/admin';
+import { pagesOf, retryCall } from '@atoll/client/internal';
 import { exitCodes } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
+import { withProgress } from '../terminal/progress.js';
 import {
   addEndpointOptions,
   chooseRegion,
@@ -22,6 +24,14 @@ interface RevokeFlags extends EndpointFlags {
   readonly apply?: boolean;
 }
 
+/** The sum of all pages. `counters` has only the first ones. */
+interface EscrowRun extends Omit<EscrowOperationResult, 'next'> {
+  readonly found: number;
+  readonly moved: number;
+}
+
+const listedCountersMax = 200;
+
 export function addEscrowCommands(cli: Command, invocation: Invocation): void {
   const escrow = cli.command('escrow').description('move the escrow of bounded counters between regions');
   addEndpointOptions(
@@ -34,7 +44,9 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
     .action((flags: DrainFlags) =>
       invocation.run(async (output) => {
         const region = await connectRegion(flags);
-        const run = await drainEscrow(region, { to: flags.to, dryRun: flags.apply !== true });
+        const run = await runPages(output, (after) =>
+          drainEscrow(region, { to: flags.to, after, dryRun: flags.apply !== true }),
+        );
         const resume = `atoll escrow resume --region ${run.region} --apply`;
         return showRun(output, run, `${run.region} requests no shares until you run '${resume}'.`);
       }),
@@ -72,20 +84,48 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
         );
         return showRun(
           output,
-          await revokeEscrow(region, { from: flags.from, dryRun: flags.apply !== true }),
+          await runPages(output, (after) =>
+            revokeEscrow(region, { from: flags.from, after, dryRun: flags.apply !== true }),
+          ),
         );
       }),
     );
 }
 
+async function runPages(
+  output: Output,
+  request: (after: string | undefined) => Promise<EscrowOperationResult>,
+): Promise<EscrowRun> {
+  let run: EscrowRun = { region: '', applied: false, found: 0, moved: 0, counters: [] };
+  let position = 'the start';
+  const progress = (): string => `counters: ${run.found} found, ${run.moved} moved; at ${position}`;
+  await withProgress(output, progress, async () => {
+    for await (const { counters, next, ...page } of pagesOf((after) => retryCall(() => request(after)))) {
+      position = next ?? 'the end';
+      run = {
+        ...page,
+        found: run.found + counters.length,
+        moved: run.moved + counters.filter(({ done }) => done).length,
+        counters: [...run.counters, ...counters].slice(0, listedCountersMax),
+      };
+    }
+  }).catch((error: unknown) => {
+    if (run.applied) output.warn(`stopped with ${progress()}. It is safe to retry the command`);
+    throw error;
+  });
+  return run;
+}
+
 /** A run that has not moved everything yet ends with `notConverged`: the user repeats the command. */
-function showRun(output: Output, run: EscrowOperationResult, advice?: string): number {
-  const isDone = run.counters.every(({ done }) => done) && run.found === run.counters.length;
+function showRun(output: Output, run: EscrowRun, advice?: string): number {
+  const isDone = run.moved === run.found;
   output.answer(run, () => {
     for (const { type, id, actor, spend, increment, done } of run.counters)
       output.say(`${type}/${id}: ${actor} may spend ${spend} and add ${increment}${done ? '; moved' : ''}`);
+    if (run.found > run.counters.length) output.say(`and ${run.found - run.counters.length} more`);
     output.say(`${run.found} ${run.found === 1 ? 'counter' : 'counters'}`);
-    if (run.applied && !isDone) output.say('Some units have not moved yet. Run the command again.');
+    if (run.applied && !isDone)
+      output.say(`The units of ${run.found - run.moved} have not moved yet. Run the command again.`);
     if (!run.applied) output.say(dryRunNote);
     else if (advice !== undefined) output.say(advice);
   });

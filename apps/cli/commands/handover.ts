@@ -2,6 +2,7 @@ import { InvalidArgumentError, type Command } from 'commander';
 import { handOver, handOverAll } from '@atoll/client/admin';
 import { exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
+import { withProgress, type Progress } from '../terminal/progress.js';
 import {
   addEndpointOptions,
   chooseRegion,
@@ -60,7 +61,15 @@ async function handOverShard(shard: number, flags: HandoverFlags, output: Output
 
 async function handOverAllShards({ to, apply = false, ...flags }: HandoverFlags, output: Output) {
   const regions = await connectRegions(flags);
-  const shards = await handOverAll(chooseRegion(regions, to), regions, { dryRun: !apply });
+  let progress: string | Progress = 'checking the regions';
+  const onProgress = (done: number, total: number): void => {
+    progress = { text: `${done} of ${total} shards`, done, total };
+  };
+  const shards = await withProgress(
+    output,
+    () => progress,
+    () => handOverAll(chooseRegion(regions, to), regions, { dryRun: !apply, onProgress }),
+  );
   output.answer({ to, applied: apply, shards }, () => {
     if (shards.length === 0) output.say(`${to} leads all strong shards already`);
     else if (apply) output.say(`${to} is now the leader of ${shards.length} more strong shards`);

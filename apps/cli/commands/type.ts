@@ -2,6 +2,7 @@ import { Option, type Command } from 'commander';
 import { moveType, readTypes, type Consistency, type ShardMode } from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { dryRunNote } from '../terminal/output.js';
+import { withProgress } from '../terminal/progress.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
 
@@ -44,7 +45,12 @@ export function addTypeCommands(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         const { to, abort = false, apply = false } = flags;
         const change = { type: name, to, abort, dryRun: !apply };
-        const moved = await moveType(await connectRegion(flags), change, flags.maxWait);
+        const region = await connectRegion(flags);
+        const moved = await withProgress(
+          output,
+          () => `waiting for the shards of ${name}; atoll type status shows them`,
+          () => moveType(region, change, flags.maxWait),
+        );
         output.answer(moved, () => {
           output.say(`${name}: ${describeShards(moved.shards)}`);
           if (moved.done) output.say(`${name} is ${moved.goal} in all shards`);

@@ -4,6 +4,7 @@ import { addEndpointOptions, connectRegion, type EndpointFlags } from '../comman
 import type { Invocation } from '../commands/invocation.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { withProgress } from '../terminal/progress.js';
 
 export function addEventCommands(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
@@ -39,12 +40,17 @@ async function publish(client: RegionClient, type: string, output: Output): Prom
   const damaged: string[] = [];
   let entities = 0;
   let actor: string | undefined;
-  for await (const page of publishType(client, type)) {
-    // The records of a new database must be complete by themselves.
-    if (page.actor !== (actor ??= page.actor)) return publish(client, type, output);
-    entities += page.entities;
-    damaged.push(...page.damaged);
-  }
+  const progress = (): string => `${entities} entities were added to the outbox`;
+  const hasOneActor = await withProgress(output, progress, async () => {
+    for await (const page of publishType(client, type)) {
+      if (page.actor !== (actor ??= page.actor)) return false;
+      entities += page.entities;
+      damaged.push(...page.damaged);
+    }
+    return true;
+  });
+  // The records of a new database must be complete by themselves.
+  if (!hasOneActor) return publish(client, type, output);
   output.answer({ region, type, actor, entities, damaged }, () => {
     output.say(`${region}: ${entities} entities of ${type} were added to the outbox, as actor ${actor}`);
     for (const id of damaged)

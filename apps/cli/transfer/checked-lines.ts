@@ -10,6 +10,13 @@ import {
   type InputLine,
 } from './input-lines.js';
 
+/** How far one of the two reads of the input is. */
+export interface InputPosition {
+  readonly isChecking: boolean;
+  readonly bytes: number;
+  readonly totalBytes: number;
+}
+
 /**
  * The lines of a file, or of standard input. The input is read twice, so a broken row is found before the first line is returned.
  * Such a row can begin like a complete one:
@@ -27,12 +34,19 @@ import {
 export async function* checkedLines(
   file: FileHandle | undefined,
   format: InputFormat & { readonly isCsv: boolean },
+  onPosition?: (position: InputPosition) => void,
 ): AsyncGenerator<InputLine> {
   const readLines = format.isCsv ? readCsvLines : readJsonLines;
   async function* readTwice(whole: FileHandle): AsyncGenerator<InputLine> {
-    const read = () => readLines(whole.createReadStream({ start: 0, autoClose: false }), format);
-    for await (const _line of read());
-    yield* read();
+    const { size: totalBytes } = await whole.stat();
+    for (const isChecking of [true, false]) {
+      let bytes = 0;
+      for await (const line of readLines(whole.createReadStream({ start: 0, autoClose: false }), format)) {
+        bytes += line.bytes.length;
+        onPosition?.({ isChecking, bytes, totalBytes });
+        if (!isChecking) yield line;
+      }
+    }
   }
   if (file && (await file.stat()).isFile()) return yield* readTwice(file);
   const pipe: AsyncIterable<Buffer> = file?.createReadStream({ autoClose: false }) ?? process.stdin;

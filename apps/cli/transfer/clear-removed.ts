@@ -106,7 +106,10 @@ export function canHaveProperties(policy: Json): boolean {
  *
  * @throws RequestRejected, NoResponse
  */
-export async function clearRemoved(options: ClearOptions): Promise<ClearResult> {
+export async function clearRemoved(
+  options: ClearOptions,
+  onRead?: (entities: number) => void,
+): Promise<ClearResult> {
   const { region, typeName, type, fields } = options;
   const session = await retryCall(() => region.barrier());
   const result = {
@@ -136,7 +139,10 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
     retryCall(() => region.list(typeName, { after, limit: pageSizeMax, removed: true }, { session })),
   );
   for await (const { entities } of pages)
-    for (const group of chunksOf(entities, concurrentEntitiesMax)) await Promise.all(group.map(handle));
+    for (const group of chunksOf(entities, concurrentEntitiesMax)) {
+      await Promise.all(group.map(handle));
+      onRead?.(group.length);
+    }
   return result;
 }
 

@@ -24,6 +24,8 @@ export class Mirror {
   private isInputEmpty = true;
   /** Entities that the input does not have, by their result. */
   readonly counts = { deleted: 0, notDeleted: 0 };
+  /** The number of entities that `deleteOthers` has compared with the input. */
+  compared = 0;
 
   constructor(private readonly options: MirrorOptions) {}
 
@@ -61,6 +63,7 @@ export class Mirror {
     const query = { id: 'any', since: new Date().toISOString() };
     await writer.read((options) => region.listChanged(type.name, query, options));
     for await (const entities of exportEntities(region, type)) {
+      this.compared += entities.length;
       const others = entities.filter(({ id }) => !this.ids.has(id));
       const outcomes = await writer.write(
         others.map(({ id }) => ({

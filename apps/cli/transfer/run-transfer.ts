@@ -8,8 +8,8 @@ import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
 import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
-import { withProgress } from '../terminal/progress.js';
-import { checkedLines } from './checked-lines.js';
+import { withProgress, type Progress } from '../terminal/progress.js';
+import { checkedLines, type InputPosition } from './checked-lines.js';
 import {
   canHaveProperties,
   clearRemoved,
@@ -66,7 +66,9 @@ export async function runImport(
   let rejectedFile: FileHandle | undefined;
   try {
     if (flags.rejected !== undefined) rejectedFile = await openRejected(flags.rejected, file?.fd ?? 0);
-    const input = checkedLines(file, { type, ignored: flags.ignore ?? [], isCsv: flags.csv === true });
+    let position: InputPosition | undefined;
+    const format = { type, ignored: flags.ignore ?? [], isCsv: flags.csv === true };
+    const input = checkedLines(file, format, (reached) => (position = reached));
     const isAlone = flags.alone === true;
     const isRestoring = flags.restoring === true;
     const isDryRun = flags.mirror === true && flags.apply !== true;
@@ -85,8 +87,11 @@ export async function runImport(
     const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
     const summary = (): string =>
       describeCounts(counts) + (mirror === undefined ? '' : `; ${mirror.counts.deleted} deleted`);
-    const progress = (): string =>
-      summary() + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
+    const progress = (): string | Progress => {
+      const text = position?.isChecking ? 'checking the input' : summary() + describeWait(writer);
+      if (mirror?.compared) return `${text}; ${mirror.compared} compared with the input`;
+      return position ? { text, done: position.bytes, total: position.totalBytes } : text;
+    };
     if (isDryRun) output.say('with --apply, the result would be:');
     const objection = await withProgress(output, progress, async () => {
       await importEntities(mirror?.record(input) ?? input, {
@@ -199,11 +204,12 @@ export async function runUndo(
     const left = withLeft === 0 ? '' : `; fields of ${withLeft} are left`;
     return `${all} ${all === 1 ? 'entity' : 'entities'}: ${results.join(', ')}${left}`;
   };
-  const progress = (): string =>
-    summary() + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
+  let position = '';
+  const onPosition = (reached: string): void => void (position = `; at ${excerpt(reached)}`);
+  const progress = (): string => summary() + position + describeWait(writer);
   if (!applies) output.say('with --apply, the result would be:');
   await withProgress(output, progress, async () => {
-    for await (const entities of undoChanges({ region, type, writer, selection })) {
+    for await (const entities of undoChanges({ region, type, writer, selection, onPosition })) {
       for (const entity of entities) {
         counts[entity.result] += 1;
         if (entity.left.length > 0) withLeft += 1;
@@ -254,14 +260,28 @@ export async function runClear(
   if (applies) {
     await requireRemovedEverywhere(regions, { region, typeName, type, fields });
     // A value that arrives after the last pass would stay.
-    await awaitConvergence(regions, convergenceMillisMax);
+    await withProgress(
+      output,
+      () => 'waiting until all regions have all writes',
+      () => awaitConvergence(regions, convergenceMillisMax),
+    );
   }
   await requireKnownFields(region, typeName, fields);
-  const pass = () => clearRemoved({ region, typeName, type, fields, applies });
-  const first = await pass();
+  const pass = async (number: number, total?: number) => {
+    let read = 0;
+    const result = await withProgress(
+      output,
+      () => ({ text: `pass ${number}: ${read} entities read`, done: read, total }),
+      () => clearRemoved({ region, typeName, type, fields, applies }, (count) => (read += count)),
+    );
+    return { ...result, read };
+  };
+  const first = await pass(1);
+  // Each later pass reads the same entities, unless the first one has deleted them.
+  const total = type && first.read;
   let last = first;
   for (let passes = 1; applies && last.found > last.rejected && passes < clearPassesMax; passes += 1)
-    last = await pass();
+    last = await pass(passes + 1, total);
   const { found, byField } = first;
   const entities = (count: number): string => `${count} ${count === 1 ? 'entity' : 'entities'}`;
   output.answer({ applied: applies, found, byField, left: last.found, rejection: last.rejection }, () => {
@@ -284,6 +304,10 @@ export async function runClear(
   if (applies && untouched.some(([, { policy }]) => !canHaveProperties(policy))) return exitCodes.failedCheck;
   if (!applies || last.found === 0) return exitCodes.ok;
   return last.rejected > 0 ? exitCodes.failedCheck : exitCodes.notConverged;
+}
+
+function describeWait({ waitingFor }: ValueWriter): string {
+  return waitingFor === undefined ? '' : `; waiting: ${waitingFor}`;
 }
 
 function showUndone({ id, result, first, reason, left }: UndoneEntity, output: Output): void {

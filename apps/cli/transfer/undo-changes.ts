@@ -18,6 +18,8 @@ export interface UndoOptions {
   readonly type: EntityTypeDescription;
   readonly writer: ValueWriter;
   readonly selection: Pick<ChangedQuery, 'since' | 'until' | 'caller' | 'id'>;
+  /** Receives the last id that the search has passed. A search can pass many entities without a result. */
+  readonly onPosition: (id: string) => void;
 }
 
 /** The effect of an undo on one entity. */
@@ -40,9 +42,10 @@ export interface UndoneEntity {
  * @throws as `ValueWriter.write`
  */
 export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonly UndoneEntity[], void> {
-  for await (const { entities } of pagesOf((after) =>
+  for await (const { entities, next } of pagesOf((after) =>
     listChanged(options, { after, limit: batchChangesMax }),
   )) {
+    if (next !== null) options.onPosition(next);
     const open = entities.filter((entity) => reasonToSkip(entity) === undefined);
     const outcomes = await options.writer.write(open.map((entity) => targetOf(entity, options)));
     const outcomeOf = new Map(open.map((entity, index) => [entity, outcomes[index]]));

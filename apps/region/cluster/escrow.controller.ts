@@ -1,4 +1,5 @@
 import { Controller } from '@nestjs/common';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import { EscrowAdmin, type EscrowOperationResult } from '@atoll/engine/escrow/escrow-admin.js';
 import { ProcessIdentity } from '../engine/process-identity.js';
 import { Operation, Valid } from '../http/operation.decorator.js';
@@ -16,11 +17,11 @@ export class EscrowController {
 
   @Operation('DrainEscrow')
   drainEscrow(
-    @Valid() { request, body: { to, dryRun } }: Call<'DrainEscrow'>,
+    @Valid() { request, body: { to, after, dryRun } }: Call<'DrainEscrow'>,
   ): Promise<ResultOf<'DrainEscrow'>> {
     const { region } = this.identity;
     return this.audit.record(request, { action: 'DrainEscrow', target: { to }, dryRun }, async () =>
-      describeEscrowOperation(region, await this.escrowAdmin.drain(to, !dryRun)),
+      describeEscrowOperation(region, await this.escrowAdmin.drain(to, !dryRun, readPosition(after))),
     );
   }
 
@@ -37,16 +38,23 @@ export class EscrowController {
 
   @Operation('RevokeEscrow')
   revokeEscrow(
-    @Valid() { request, body: { from, dryRun } }: Call<'RevokeEscrow'>,
+    @Valid() { request, body: { from, after, dryRun } }: Call<'RevokeEscrow'>,
   ): Promise<ResultOf<'RevokeEscrow'>> {
     const { region } = this.identity;
     return this.audit.record(request, { action: 'RevokeEscrow', target: { from }, dryRun }, async () =>
-      describeEscrowOperation(region, await this.escrowAdmin.revoke(from, !dryRun)),
+      describeEscrowOperation(region, await this.escrowAdmin.revoke(from, !dryRun, readPosition(after))),
     );
   }
 }
 
-function describeEscrowOperation(region: string, { isExecuted, found, counters }: EscrowOperationResult) {
+/** An id can contain a slash, and the name of a type cannot. */
+function readPosition(after: string | undefined): EntityRef | undefined {
+  if (after === undefined) return undefined;
+  const slash = after.indexOf('/');
+  return { type: after.slice(0, slash), id: after.slice(slash + 1) };
+}
+
+function describeEscrowOperation(region: string, { isExecuted, counters, next }: EscrowOperationResult) {
   const described = counters.map(({ entity, actor, spend, increment, done }) => ({
     ...entity,
     actor,
@@ -54,5 +62,7 @@ function describeEscrowOperation(region: string, { isExecuted, found, counters }
     increment,
     done,
   }));
-  return { body: { region, applied: isExecuted, found, counters: described } };
+  return {
+    body: { region, applied: isExecuted, counters: described, next: next ? `${next.type}/${next.id}` : null },
+  };
 }

@@ -46,6 +46,8 @@ const dot = fc.record({
   actor: fc.constantFrom(...actors),
   seq: fc.integer({ min: 1, max: 12 }),
 });
+/** A stream is stored in order. Each batch has four numbers, of which the last can collide with the next batch. */
+const dotInBatch = dot.map(({ actor, seq }) => ({ actor, seq: 1 + (seq % 4) }));
 const entity = fc.constantFrom(cart('1'), cart('ä'), cart('😀'), { type: 'profile', id: '1' });
 const key = (given: Dot): string => `${given.actor}:${given.seq}`;
 
@@ -79,7 +81,10 @@ const rows = fc
     wrong: fc.constantFrom<Partial<Fence>>({}, {}, {}, {}, { batch: 99 }, { ownerEpoch: 0 }, { lastSeq: 98 }),
     created: fc.integer({ min: 0, max: 3 }),
     floor: fc.integer({ min: 0, max: 1_000 }),
-    events: fc.uniqueArray(fc.record({ dot, entity }), { maxLength: 4, selector: (given) => key(given.dot) }),
+    events: fc.uniqueArray(fc.record({ dot: dotInBatch, entity }), {
+      maxLength: 4,
+      selector: (given) => key(given.dot),
+    }),
     entities: fc.uniqueArray(fc.record({ entity, text: fc.string(), gone: fc.boolean() }), {
       maxLength: 3,
       selector: (given) => `${given.entity.type}/${given.entity.id}`,
@@ -122,14 +127,16 @@ const rows = fc
       shard: shardNumber,
       lastSeq: fence.lastSeq + given.created,
       hybridFloorMillis: given.floor,
-      events: given.events.map((event) =>
-        storedEvent({
-          dot: event.dot,
-          entity: here(event.entity),
-          shard: shardNumber,
-          hasMet: event.dot.seq % 2 === 0,
-        }),
-      ),
+      events: given.events
+        .toSorted((a, b) => a.dot.seq - b.dot.seq)
+        .map((event) =>
+          storedEvent({
+            dot: { ...event.dot, seq: 3 * fence.batch + event.dot.seq },
+            entity: here(event.entity),
+            shard: shardNumber,
+            hasMet: event.dot.seq % 2 === 0,
+          }),
+        ),
       entities: given.entities.map(({ entity: ref, text, gone }) => {
         const row = entityRow(here(ref), shardNumber, JSON.stringify(text));
         return gone ? { ...row, value: null, conflicts: '{"*":1}' } : row;

@@ -88,9 +88,19 @@ const repairRequest = z
   })
   .meta({ id: 'RepairRequest' });
 
+const afterCounter = z
+  .string()
+  .refine((position) => {
+    const [, type, id] = /^([^/]*)\/(.*)$/s.exec(position) ?? [];
+    return typeName.safeParse(type).success && entityId.safeParse(id).success;
+  }, 'It must be the `next` of a response.')
+  .optional()
+  .meta({ description: '`next` of the previous response' });
+
 const drainEscrowRequest = z
   .strictObject({
     to: z.string().min(1).max(64).meta({ description: 'The region that receives the escrow' }),
+    after: afterCounter,
     dryRun,
   })
   .meta({ id: 'DrainEscrowRequest' });
@@ -142,6 +152,7 @@ const revokeEscrowRequest = z
       description:
         'Confirms that the database of that region is destroyed. All other regions must have removed the region before',
     }),
+    after: afterCounter,
     dryRun,
   })
   .meta({ id: 'RevokeEscrowRequest' });
@@ -231,10 +242,10 @@ const escrowOperation = z
   .strictObject({
     region: z.string(),
     applied: z.boolean().meta({ description: 'false after a dry run' }),
-    found: z
-      .number()
-      .int()
-      .meta({ description: 'Number of entities with escrow to move; one request handles the first 200' }),
+    next: z
+      .string()
+      .nullable()
+      .meta({ description: 'Send it as `after` until it is null, also if the page has no counters' }),
     counters: z.array(
       z.strictObject({
         type: z.string(),

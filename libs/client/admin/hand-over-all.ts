@@ -12,7 +12,10 @@ import { findProblems } from './health.js';
 export async function handOverAll(
   to: AdminClient,
   regions: readonly AdminClient[],
-  { dryRun = false }: { readonly dryRun?: boolean } = {},
+  {
+    dryRun = false,
+    onProgress,
+  }: { readonly dryRun?: boolean; readonly onProgress?: (done: number, total: number) => void } = {},
 ): Promise<readonly HandoverResult[]> {
   const { contact } = await findProblems(regions);
   if (contact.length > 0) {
@@ -24,6 +27,7 @@ export async function handOverAll(
   const results: HandoverResult[] = [];
   for (let shard = 0; shard < shards; shard += 1) {
     if (leaders.get(shard) === to.region) continue;
+    onProgress?.(shard, shards);
     results.push(await handOver(to, { shard, to: to.region, force: false, dryRun }));
   }
   return results;

@@ -157,7 +157,10 @@ export function moveType(
   return region.request('POST /v1/admin/types/:type/move', { path: { type }, body }, { maxWaitMillis });
 }
 
-/** Transfers the escrow of a region to another region, before the region is taken down. */
+/**
+ * Transfers the escrow of a region to another region, before the region is taken down. A call handles one page: pass its
+ * `next` as `after` until it is `null`.
+ */
 export function drainEscrow(
   region: AdminClient,
   request: Decided<RequestOf<'DrainEscrow'>>,
@@ -173,7 +176,10 @@ export function resumeEscrow(
   return region.request('POST /v1/admin/escrow/resume', { body: request });
 }
 
-/** Moves the escrow of the region `from` to `region`. All other regions must have removed `from` (`removeRegion`). */
+/**
+ * Moves the escrow of the region `from` to `region`, in pages like `drainEscrow`. All other regions must have removed `from`
+ * (`removeRegion`).
+ */
 export function revokeEscrow(
   region: AdminClient,
   request: Omit<Decided<RequestOf<'RevokeEscrow'>>, 'databaseIsDestroyed'>,

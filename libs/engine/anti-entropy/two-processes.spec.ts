@@ -151,6 +151,6 @@ describe('a process that the other regions do not reach', () => {
     await world.clock.advance(5_000);
     const { counters } = await world.run(hidden.escrowAdmin.drain('eu', true));
     expect(counters).toMatchObject([{ done: true }, { done: true }]);
-    expect(await world.run(hidden.escrowAdmin.drain('eu', false))).toMatchObject({ found: 0 });
+    expect(await world.run(hidden.escrowAdmin.drain('eu', false))).toMatchObject({ counters: [] });
   });
 });

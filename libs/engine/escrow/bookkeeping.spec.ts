@@ -172,7 +172,9 @@ describe('the bookkeeping of a bounded counter', () => {
     const { world, change, read } = await start('quota');
     await expect(change('us', add(101))).rejects.toMatchObject(insufficient);
     expect((await read('us')).value).toBeUndefined();
-    expect(await world.run(world.region('us').escrowAdmin.drain('eu', false))).toMatchObject({ found: 1 });
+    expect(await world.run(world.region('us').escrowAdmin.drain('eu', false))).toMatchObject({
+      counters: [{ region: 'us' }],
+    });
   });
 
   it.each(['stock', 'account'])('fails no If-Match, unlike the write of a client (%s)', async (type) => {

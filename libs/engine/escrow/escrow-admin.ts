@@ -6,8 +6,13 @@
  * - Revoke: after a region is lost, another region takes its units. They would be sold twice if a sale of the lost
  *   region arrived later, or if two regions took them. So the removal of the region must be complete everywhere, and
  *   only the first remaining region by name may revoke (ADR 0012).
+ *
+ * No index has the holders of escrow, so both read all entities with bounded counters, by type and id. One request
+ * handles one page, and returns the position at which the next one continues.
  */
 import { regionOf } from '@atoll/core/clocks/dot.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -15,6 +20,7 @@ import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
 import { reportedEnd } from '@atoll/core/lifecycle/shard-report.js';
 import { sleep } from '../ports/clock.js';
 import type { StateRow } from '../ports/stores/entity-store.js';
+import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RequestRouter } from '../protocol/request-router.js';
@@ -37,12 +43,12 @@ export interface EscrowHolding {
   readonly increment: number;
 }
 
-/** Result of draining or revoking escrow. */
+/** One page of draining or revoking escrow. */
 export interface EscrowOperationResult {
   /** Whether the transfers were started; false after a dry run. */
   readonly isExecuted: boolean;
-  /** Number of entities with escrow to move. One request handles the first of them; repeat it until this is 0. */
-  readonly found: number;
+  /** The last entity that was handled; `undefined` after the last page. Also a page without counters can have it. */
+  readonly next: EntityRef | undefined;
   readonly counters: readonly (EscrowHolding & {
     /** True if the transfer had completed when the call returned. */
     readonly done: boolean;
@@ -61,34 +67,46 @@ interface FoundEscrow {
   readonly holding: EscrowHolding;
 }
 
-const pageRows = 500;
-const pageBytesMax = 1024 * 1024;
-/** The maximum number of entities per request. The operator repeats the request while some are left. */
-const entitiesMax = 200;
-const workers = 8;
+interface EscrowPage {
+  readonly found: readonly FoundEscrow[];
+  readonly next: EntityRef | undefined;
+}
+
+const statementBytesMax = 1024 * 1024;
+/** A page ends after so many statements or after this time, also if it has found nothing. */
+const statementsMax = 10;
+const searchMillisMax = 1_000;
+const workers = 32;
+/** Each page of a revocation asks the other regions about its shards. */
+const shardsAtOnce = 8;
 const requestMillisMax = 2_000;
+/** A request starts transfers for this time, and leaves the others to the next page. */
+const startMillisMax = 2_000;
 /** The longest time that a request waits for its transfers. They continue after it has returned. */
 const waitMillisMax = 5_000;
 
 /** Commands of operators that move escrow, before a region is removed or after its database was destroyed. */
 export class EscrowAdmin {
+  /** For each region, the position of the page on which `hasEscrow` has last found units. */
+  private readonly lastFound = new Map<string, EntityRef | undefined>();
+
   constructor(
     private readonly context: RegionContext,
     private readonly parts: EscrowAdminParts,
   ) {}
 
   /**
-   * Transfers all usable escrow of this region to another region. This region then requests no shares until `resume`.
+   * Transfers the usable escrow of this region to another region. This region then requests no shares until `resume`.
    *
    * A share is the part of a counter that a region requests in the background when it runs low. That would undo the
    * drain.
    *
    * @throws OperatingError invalid_request
    */
-  async drain(to: string, execute: boolean): Promise<EscrowOperationResult> {
+  async drain(to: string, execute: boolean, after?: EntityRef): Promise<EscrowOperationResult> {
     if (!this.isOther(to)) throw notAnotherRegion(to);
     if (execute) await this.context.log.ownership.setDrained(true);
-    const own = await this.findEscrow(this.context.log.identity.region);
+    const own = await this.findEscrow(this.context.log.identity.region, after);
     return this.forEach(
       own,
       { execute, message: 'escrow drained' },
@@ -113,13 +131,14 @@ export class EscrowAdmin {
    *
    * @throws OperatingError invalid_request; precondition_failed if that region runs or is not removed, or if another region has to revoke
    */
-  async revoke(from: string, execute: boolean): Promise<EscrowOperationResult> {
+  async revoke(from: string, execute: boolean, after?: EntityRef): Promise<EscrowOperationResult> {
     if (!this.isOther(from) && !(await this.wasOther(from))) throw notAnotherRegion(from);
-    const found = await this.findEscrow(from);
+    const page = await this.findEscrow(from, after);
+    const { found } = page;
     if (found.length > 0 && this.parts.peerTracker.isAlive(from)) throw regionIsAlive(from);
     if (execute) await this.checkRevocation(from, new Set(found.map(({ shard }) => shard)));
     return this.forEach(
-      found,
+      page,
       { execute, message: `escrow of ${from} revoked` },
       async ({ shard, holding }) => {
         const { entity } = holding;
@@ -135,12 +154,24 @@ export class EscrowAdmin {
   }
 
   /**
-   * Whether a region has units in any counter, as the state of this region shows it.
+   * Whether a region has units in any counter, as the state of this region shows it. The status asks again and again,
+   * so the search begins where it has last found units. Only a search from the start can show that there are none.
    *
    * @throws LogUnavailable
    */
   async hasEscrow(region: string): Promise<boolean> {
-    return (await this.findEscrow(region, 1)).length > 0;
+    for (let after of new Set([this.lastFound.get(region), undefined])) {
+      do {
+        const { found, next } = await this.findEscrow(region, after, 1);
+        if (found.length > 0) {
+          this.lastFound.set(region, after);
+          return true;
+        }
+        after = next;
+      } while (after);
+    }
+    this.lastFound.delete(region);
+    return false;
   }
 
   private isOther(region: string): boolean {
@@ -163,8 +194,7 @@ export class EscrowAdmin {
   private async checkRevocation(from: string, shards: ReadonlySet<number>): Promise<void> {
     const { identity, log, origins, peers } = this.context;
     const cursors = await log.shards.cursors();
-    for (const { shard, actors } of await log.ownership.owners()) {
-      if (!shards.has(shard)) continue;
+    const check = async ({ shard, actors }: ShardOwner): Promise<void> => {
       if (!actors.removed.get(from)?.isComplete) throw regionIsNotRemoved(from, identity.region);
       const first = firstRemainingRegion(actors, origins) ?? identity.region;
       if (first !== identity.region) throw otherRegionRevokes(first, peers.regions.includes(first));
@@ -175,7 +205,9 @@ export class EscrowAdmin {
       for (const other of peers.regions.filter((one) => !actors.removed.has(one)))
         for (const region of actors.removed.keys())
           if (!(await this.hasEndedStreams(other, shard, region))) throw regionIsNotRemoved(region, other);
-    }
+    };
+    const owners = (await log.ownership.owners()).filter(({ shard }) => shards.has(shard));
+    for (const group of chunksOf(owners, shardsAtOnce)) await Promise.all(group.map(check));
   }
 
   /** Whether another region has completed a removal. It then rejects lost events, also if this region loses its database. */
@@ -195,42 +227,62 @@ export class EscrowAdmin {
   }
 
   private async forEach(
-    found: readonly FoundEscrow[],
+    { found, next }: EscrowPage,
     { execute, message }: { readonly execute: boolean; readonly message: string },
     move: (escrow: FoundEscrow) => Promise<boolean>,
   ): Promise<EscrowOperationResult> {
-    const selected = found.slice(0, entitiesMax);
+    const { clock, telemetry } = this.context;
+    const queue = execute ? [...found] : [];
     const done = new Set<FoundEscrow>();
-    if (execute) {
-      this.context.telemetry.log('warn', message, { counters: selected.length });
-      const queue = [...selected];
+    if (queue.length > 0) {
+      telemetry.log('warn', message, { counters: found.length });
+      const endMillis = clock.monotonicMillis() + startMillisMax;
       const work = async (): Promise<void> => {
-        for (let one = queue.shift(); one; one = queue.shift())
+        for (let one = queue.shift(); one; one = queue.shift()) {
           if (await hasSucceeded(move(one))) done.add(one);
+          if (clock.monotonicMillis() >= endMillis) return;
+        }
       };
       const all = Promise.all(Array.from({ length: workers }, work));
-      await Promise.race([all, sleep(this.context.clock, waitMillisMax)]);
+      await Promise.race([all, sleep(clock, waitMillisMax)]);
     }
-    const counters = selected.map((one) => ({ ...one.holding, done: done.has(one) }));
-    return { isExecuted: execute, found: found.length, counters };
+    const counters = found
+      .slice(0, found.length - queue.length)
+      .map((one) => ({ ...one.holding, done: done.has(one) }));
+    return { isExecuted: execute, counters, next: queue.length > 0 ? counters.at(-1)?.entity : next };
   }
 
-  /** Finds the escrow of a region, as the state of this region shows it: all, or that of at least `enough` entities. */
-  private async findEscrow(region: string, enough = Infinity): Promise<readonly FoundEscrow[]> {
-    const { userTypes: types, log } = this.context;
+  /** Finds the next escrow of a region, as the state of this region shows it. */
+  private async findEscrow(
+    region: string,
+    start: EntityRef | undefined,
+    statementsLeft = statementsMax,
+  ): Promise<EscrowPage> {
+    const { clock, limits, log, userTypes } = this.context;
+    const endMillis = clock.monotonicMillis() + searchMillisMax;
+    // The next page may reach a process of another release, which declares the types in another order.
+    const types = [...userTypes.values()]
+      .filter((type) => escrowFields(type).length > 0 && compareUtf8(type.name, start?.type ?? '') >= 0)
+      .sort((a, b) => compareUtf8(a.name, b.name));
     const found: FoundEscrow[] = [];
-    for (const [name, type] of types) {
-      if (escrowFields(type).length === 0) continue;
-      for (let after: string | undefined; ;) {
+    for (const type of types) {
+      for (let after = type.name === start?.type ? start.id : undefined; ;) {
         // An entity that does not exist can have a claim of its initial escrow.
-        const rows = await log.entities.listStates(name, after, pageRows, pageBytesMax);
-        if (rows.length === 0) break;
+        const rows = await log.entities.listStates(type.name, after, limits.adminPageRows, statementBytesMax);
+        const next = rows.at(-1)?.entity;
+        if (!next) break;
         for (const row of rows) found.push(...escrowIn(type, row, region));
-        if (found.length >= enough) return found;
-        after = rows.at(-1)?.entity.id;
+        statementsLeft -= 1;
+        if (
+          found.length >= limits.adminPageRows ||
+          statementsLeft === 0 ||
+          clock.monotonicMillis() >= endMillis
+        )
+          return { found, next };
+        after = next.id;
       }
     }
-    return found;
+    return { found, next: undefined };
   }
 }
 

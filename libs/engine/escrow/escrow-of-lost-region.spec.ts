@@ -293,7 +293,7 @@ describe('INV-12: the units of a removed region move once', () => {
     await removeEu(world);
     const again = () => world.region('ap').escrowAdmin.revoke('eu', true);
     await world.run(Promise.all([again(), again()]));
-    expect(await world.run(again())).toMatchObject({ found: 0 });
+    expect(await world.run(again())).toMatchObject({ counters: [] });
     await expect(world.run(submitRevocation(world, 'ap'))).rejects.toThrow('no usable escrow');
     expect(await unitsIn(world, 'ap')).toEqual({ value: 9, escrowHere: 6 });
     expect(world.count('escrow_revocations_total')).toBe(1);

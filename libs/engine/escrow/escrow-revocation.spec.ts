@@ -44,7 +44,7 @@ describe('escrow moved by an operator', () => {
   it('is drained from a region before it is removed', async () => {
     const world = await filled();
     const dry = await world.run(world.region('us').escrowAdmin.drain('eu', false));
-    expect(dry).toMatchObject({ isExecuted: false, found: 1, counters: [{ spend: 50, done: false }] });
+    expect(dry).toMatchObject({ isExecuted: false, counters: [{ spend: 50, done: false }] });
     const run = await world.run(world.region('us').escrowAdmin.drain('eu', true));
     expect(run).toMatchObject({
       isExecuted: true,
@@ -60,7 +60,7 @@ describe('escrow moved by an operator', () => {
     const held = async (): Promise<number> => {
       await world.converged();
       await world.clock.advance(3_000);
-      return (await world.run(world.region('us').escrowAdmin.drain('eu', false))).found;
+      return (await world.run(world.region('us').escrowAdmin.drain('eu', false))).counters.length;
     };
     await world.run(world.region('us').escrowAdmin.drain('eu', true));
     expect(await held()).toBe(0);
@@ -141,6 +141,6 @@ it('an operator finds the escrow in large entities without reading them all at o
       );
   const reads = vi.spyOn(MemoryEntityStore.prototype, 'listStates');
   onTestFinished(() => reads.mockRestore());
-  expect((await world.run(us.escrowAdmin.drain('eu', false))).found).toBe(4);
+  expect((await world.run(us.escrowAdmin.drain('eu', false))).counters).toHaveLength(4);
   expect(Math.max(...reads.mock.settledResults.map(({ value }) => value.length))).toBe(2);
 });

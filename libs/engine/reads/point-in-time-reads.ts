@@ -18,7 +18,9 @@ import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { isCausal } from '@atoll/core/sessions/level.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { findChangedIds } from '../entity-log/find-changed-ids.js';
 import { compacted, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
+import { TimeCut } from '../entity-log/time-cut.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import { sleep } from '../ports/clock.js';
 import type { CallOptions } from '../ports/commands.js';
@@ -31,7 +33,6 @@ import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { sessionAfter, type ReadOutcome } from './read-result.js';
 import type { Reader, ReadOptions } from './reader.js';
 import type { Sessions } from './sessions.js';
-import { TimeCut } from './time-cut.js';
 
 export interface PointInTimeReadsParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
@@ -42,8 +43,7 @@ export interface PointInTimeReadsParts {
   readonly cursors: RegionCursors;
 }
 
-/** The limits of one statement in a search for changed entities. Decoding its states takes some milliseconds. */
-const scanRows = 500;
+/** The size limit of one statement in a search for changed entities. Decoding its states takes some milliseconds. */
 const scanBytesMax = 1024 * 1024;
 /** A page of changed entities ends after this time, also if it has none. */
 const scanMillisMax = 2_000;
@@ -105,15 +105,19 @@ export class PointInTimeReads {
   /** Entities of a type that were changed or deleted in a period, from local data. */
   async changed(query: ChangedQuery, { maxWaitMillis }: CallOptions): Promise<ChangedPage> {
     this.parts.lifecycle.requireServing();
-    const { clock, userTypes } = this.context;
-    const { period, limit, bytesMax } = query;
+    const { clock, limits, userTypes } = this.context;
+    const { period, after, limit, bytesMax } = query;
     const type = typeNamed(query.type, userTypes);
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
-    const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, maxWaitMillis / 2);
     const cut = new TimeCut(this.context, this.parts.cursors, period.sinceMillis - 1);
+    const cuts = { start: cut, end: new TimeCut(this.context, this.parts.cursors, period.untilMillis) };
+    const idPage = { type: query.type, after, limit: limits.adminPageRows };
+    const ids = query.id === undefined ? await findChangedIds(this.context, cuts, idPage) : undefined;
+    // The time of the page begins after that search. Otherwise a slow search would leave one entity for each page.
+    const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, maxWaitMillis / 2);
     const entities: ChangedEntity[] = [];
     let bytes = 0;
-    for await (const { entity, shard, state } of this.states(query)) {
+    for await (const { entity, shard, state } of ids ? this.statesOf(query.type, ids) : this.states(query)) {
       const present = decodeStoredState(entity, state);
       // Erased values must not be shown, so the period begins after the erased events at the earliest.
       const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
@@ -128,7 +132,7 @@ export class PointInTimeReads {
       const isFull = entities.length === limit || bytes >= bytesMax || clock.monotonicMillis() > endMillis;
       if (isFull) return { entities, next: entity.id };
     }
-    return { entities, next: undefined };
+    return { entities, next: ids?.length === idPage.limit ? ids.at(-1) : undefined };
   }
 
   private async stateAfter(
@@ -198,15 +202,26 @@ export class PointInTimeReads {
     throw new OperatingError('event_not_found', detail);
   }
 
+  private async *statesOf(type: string, ids: readonly string[]): AsyncGenerator<StateRow, void> {
+    for (const left = ids.map((id) => ({ type, id })); left.length > 0;) {
+      const found = await this.context.log.entities.states(left, scanBytesMax);
+      for (const [at, entity] of left.splice(0, found.length).entries()) {
+        const state = found[at]?.state;
+        // An entity has no row while all its events are unapplied.
+        if (state !== undefined) yield { entity, shard: this.parts.entities.shardOf(entity), state };
+      }
+    }
+  }
+
   private async *states({ type, id, after }: ChangedQuery): AsyncGenerator<StateRow, void> {
-    const { log, clock } = this.context;
+    const { log, clock, limits } = this.context;
     if (id !== undefined) {
       if (after === undefined)
         yield* (await log.entities.prepare({ entities: [{ type, id }], mutations: [] })).entities;
       return;
     }
     for (;;) {
-      const rows = await log.entities.listStates(type, after, scanRows, scanBytesMax);
+      const rows = await log.entities.listStates(type, after, limits.adminPageRows, scanBytesMax);
       if (rows.length === 0) return;
       yield* rows;
       after = rows.at(-1)?.entity.id;

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -7,6 +7,7 @@ import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
+import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import { replayLog } from '@atoll/test/properties/replay-log.js';
 import type { Command } from '../ports/commands.js';
@@ -120,6 +121,8 @@ describe('an entity with a base snapshot', () => {
   });
 
   it('tells for which entities the history for an undo is missing', async () => {
+    const scans = vi.spyOn(MemoryEntityStore.prototype, 'listStates');
+    onTestFinished(() => scans.mockRestore());
     const world = await start();
     const untilMillis = await compactHistory(world);
     const changed = (sinceMillis: number) =>
@@ -134,7 +137,10 @@ describe('an entity with a base snapshot', () => {
     expect((await changed(untilMillis)).entities).toMatchObject([
       { inPeriod: { code: 'history_compacted' } },
     ]);
+    expect(scans).toHaveBeenCalled();
+    scans.mockClear();
     expect((await changed(untilMillis + 1)).entities).toEqual([]);
+    expect(scans, 'a compaction before the period needs no scan').not.toHaveBeenCalled();
   });
 
   it('has a history that reaches back to it, and says so', async () => {

@@ -77,7 +77,7 @@ describe('a region that was taken out of the settings', () => {
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 35 });
     await world.converged();
     expect(await unitsIn(world, 'ap')).toEqual({ value: 0, escrowHere: 0 });
-    expect(await revoke()).toMatchObject({ found: 0 });
+    expect(await revoke()).toMatchObject({ counters: [] });
   });
 
   it('also loses units that came with an idempotency key of a client', async () => {

@@ -132,7 +132,7 @@ describe('access', () => {
       done: false,
     });
     expect((await post('types/stock/move', { to: 'strong' })).code).toBe('level_not_available');
-    const dry = { region: 'us', applied: false, found: 0, counters: [] };
+    const dry = { region: 'us', applied: false, counters: [], next: null };
     expect(await post('escrow/drain', { to: 'eu' })).toEqual(dry);
     expect(await post('escrow/revoke', { from: 'eu', databaseIsDestroyed: true })).toEqual(dry);
     expect((await post('escrow/revoke', { from: 'eu' })).code).toBe('invalid_request');

@@ -203,6 +203,39 @@ export function readsContract(opened: Opened): void {
     expect(await lengthWithin(2 ** 40)).toBe(4);
   });
 
+  test('skips no repaired event between the pages of a history', async () => {
+    const { log } = opened();
+    const event = (actor: string, seq: number) => storedEvent({ dot: { actor, seq }, entity: cart('1') });
+    const events = [event('us~b', 1), ...[1, 2, 3].map((seq) => event('eu~a', seq)), event('us~b', 5)];
+    await (await Writer.of(log)).write({ events });
+    for (const seq of [4, 2, 3]) await log.verification.restoreEvent(event('us~b', seq));
+    for (const size of [{ limit: 1 }, { limit: 9, bytesMax: 1 }]) {
+      const seqs: Record<string, number[]> = { 'us~b': [], 'eu~a': [] };
+      for (let before: number | undefined = Number.MAX_SAFE_INTEGER; before !== undefined;) {
+        const page = await log.events.entityHistory(cart('1'), 0, { ...size, before });
+        for (const { dot } of page) seqs[dot.actor]!.push(dot.seq);
+        before = page.at(-1)?.arrival;
+      }
+      expect(seqs).toEqual({ 'us~b': [5, 4, 3, 2, 1], 'eu~a': [3, 2, 1] });
+    }
+  });
+
+  test('lists the entities in a part of a stream by id, and counts all its events', async () => {
+    const { log } = opened();
+    const entities = [
+      cart('0'),
+      { type: 'profile', id: 'b' },
+      ...['😀', 'a', '\uffee', 'B', 'a'].map((id) => cart(id)),
+    ];
+    const events = entities.map((entity, at) => storedEvent({ dot: { actor: 'us~b', seq: at + 1 }, entity }));
+    await (await Writer.of(log)).write({ events });
+    const idsAfter = (after?: string) =>
+      log.events.changedIds({ shard: 0, actor: 'us~b', from: 2, to: 9 }, { type: 'cart', after, limit: 3 });
+    expect(await idsAfter()).toEqual({ ids: ['B', 'a', '\uffee'], events: 6 });
+    expect(await idsAfter('\uffee')).toEqual({ ids: ['😀'], events: 6 });
+    expect(await idsAfter('😀')).toEqual({ ids: [], events: 6 });
+  });
+
   test('prepares a batch with the existing entities and mutations', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);

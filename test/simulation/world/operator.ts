@@ -3,8 +3,9 @@ import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { TypeMove } from '@atoll/engine/consensus/type-admin.js';
+import type { EscrowOperationResult } from '@atoll/engine/escrow/escrow-admin.js';
 import type { JoinStatement } from '@atoll/engine/lifecycle/join-command.js';
 import { causeOf } from '@atoll/engine/ports/stores/pending-rows.js';
 import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
@@ -72,7 +73,7 @@ export class Operator {
       // All but the first remaining region by name must reject the command.
       for (const successor of isDestroyed && random.chance(0.5) ? world.others(region) : [])
         void this.run(successor, `escrow revoke --from ${region}`, ({ process }) =>
-          process.escrowAdmin.revoke(region, true),
+          allEscrowPages((after) => process.escrowAdmin.revoke(region, true, after)),
         );
     }
     await isBack;
@@ -89,7 +90,7 @@ export class Operator {
           return this.run(region, 'escrow resume', ({ process }) => process.escrowAdmin.resume(true));
         const to = random.pick(world.others(region));
         return this.run(region, `escrow drain --to ${to}`, ({ process }) =>
-          process.escrowAdmin.drain(to, true),
+          allEscrowPages((after) => process.escrowAdmin.drain(to, true, after)),
         );
       },
       moves: (random, region) =>
@@ -375,4 +376,12 @@ export class Operator {
       return undefined;
     }
   }
+}
+
+async function allEscrowPages(
+  request: (after?: EntityRef) => Promise<EscrowOperationResult>,
+  after?: EntityRef,
+): Promise<EscrowOperationResult['counters']> {
+  const { counters, next } = await request(after);
+  return next ? [...counters, ...(await allEscrowPages(request, next))] : counters;
 }

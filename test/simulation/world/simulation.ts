@@ -2,7 +2,7 @@ import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { testHashing } from '../harness/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { SeededRandom } from '../harness/seeded-random.js';
@@ -420,6 +420,26 @@ async function checkErasures({ world }: Run): Promise<void> {
       if (checkErased(database, entity)) world.tally('concurrent change erased');
 }
 
+/** The list of changed entities has an entity if a search for that entity alone, which begins at its row, finds it. */
+async function checkChangedList(
+  world: SimWorld,
+  region: string,
+  { type, id }: EntityRef,
+  sinceMillis: number,
+): Promise<void> {
+  const query = { type, period: { sinceMillis, untilMillis: Infinity }, limit: 3, bytesMax: 1e6 };
+  const isListed = async (page: { id?: string; after?: string }): Promise<boolean | undefined> => {
+    const read = await request(world, region, (service) =>
+      service.pointInTime.changed({ ...query, ...page }, { maxWaitMillis: 1_000 }),
+    );
+    if (read === undefined || read instanceof OperatingError) return undefined;
+    if (read.entities.some(({ entity }) => entity.id === id)) return true;
+    return read.next !== undefined && isListed({ ...page, after: read.next });
+  };
+  if (await isListed({ id }))
+    check((await isListed({})) !== false, `an undo since ${sinceMillis} in ${region} misses ${type}/${id}`);
+}
+
 /** A point-in-time read equals a replay of the earlier events, whatever has happened to the databases since. */
 async function checkPointInTimeReads({ world, swarm, random }: Run): Promise<void> {
   // `escrowHere` also depends on what is known to be stable, and a process knows that only of its own shards.
@@ -432,6 +452,7 @@ async function checkPointInTimeReads({ world, swarm, random }: Run): Promise<voi
     const earlier = replayToPointInTime(reader, entity, (times) => random.pick(times));
     if (!earlier) continue;
     const { atMillis } = earlier;
+    await checkChangedList(world, region, entity, atMillis);
     const read = await request(world, region, (service) =>
       service.pointInTime.read(entity, { atMillis }, { maxWaitMillis: 1_000 }),
     );

@@ -1,8 +1,12 @@
 import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
   type ArrivalPage,
+  type ChangedIds,
+  type IdPage,
+  type StreamPart,
   type ArrivedRow,
   type EntityEventRange,
   type RowOfRange,
@@ -36,13 +40,26 @@ export class MemoryEventStore implements EventStore {
     above = emptyVector,
   ): Promise<readonly ArrivedRow[]> {
     requireCheckedServer(this.database);
-    const page = historyOf(this.database, entity, shard)
+    const rest = historyOf(this.database, entity, shard)
       .filter((record) => !includes(above, record))
       .map((record) => ({ ...toEventRow(record), arrival: record.arrival }))
       .filter(({ arrival }) => arrival < before)
-      .reverse()
-      .slice(0, limit);
-    return firstBytes(page, bytesMax, ({ bytes }) => bytes.length);
+      .reverse();
+    const last = firstBytes(rest.slice(0, limit), bytesMax, ({ bytes }) => bytes.length).at(-1);
+    return rest.filter(({ arrival }) => arrival >= (last?.arrival ?? Infinity));
+  }
+
+  async changedIds(
+    { shard, actor, from, to }: StreamPart,
+    { type, after = '', limit }: IdPage,
+  ): Promise<ChangedIds> {
+    requireCheckedServer(this.database);
+    const stream = this.database.shard(shard).events.get(actor) ?? [];
+    const part = stream.slice(findSeq(stream, from).at, findSeq(stream, to + 1).at);
+    const ids = part.flatMap(({ entity }) =>
+      entity.type === type && compareUtf8(entity.id, after) > 0 ? entity.id : [],
+    );
+    return { ids: [...new Set(ids)].sort(compareUtf8).slice(0, limit), events: part.length };
   }
 
   async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {

@@ -53,7 +53,7 @@ export class MemoryVerificationStore implements VerificationStore {
     const damaged = found ? stream[at] : undefined;
     if (damaged) removeEvents(table, damaged.entity, (one) => dotKey(one) === dotKey(dot));
     const record = {
-      arrival: (stream[at - 1]?.arrival ?? -1) + 1,
+      arrival: (stream[at - 1]?.arrival ?? -1) + dot.seq - (stream[at - 1]?.seq ?? 0),
       ...damaged,
       ...dot,
       entity,

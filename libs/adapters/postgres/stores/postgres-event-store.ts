@@ -4,6 +4,9 @@ import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
   type ArrivalPage,
   type ArrivedRow,
+  type ChangedIds,
+  type IdPage,
+  type StreamPart,
   type EntityEventRange,
   type RowOfRange,
   type EventRange,
@@ -119,25 +122,65 @@ const readEntityEventRows: Statement = {
   binaryColumns: [...eventBinaryColumns, false, false],
 };
 
+/** The events of the entity by the row `actor`. */
+const eventsOfActor = `atoll.event where ${isOfEntity} and event.actor = actor.id`;
+
+/**
+ * No index has the order of arrival, but the events of one actor arrive in the order of their numbers. So the statement
+ * reads one page backwards for each actor, and merges these pages.
+ *
+ * A binary search finds where a later page begins: the events up to `low` arrived before the position, and those from
+ * `high` on did not.
+ */
 const readEntityHistory: Statement = {
   name: 'atoll_entity_history',
   text: `
-    select ${eventColumns}, event.seq, event.arrival, (select name from atoll.actor where actor.id = event.actor)
+    select ${eventColumns}, event.seq, event.arrival, event.name
     from (
       select page.*,
-        sum(${byteLength}) over (order by arrival desc rows unbounded preceding) - ${byteLength} as bytes_before
+        sum(${byteLength}) over (order by arrival desc) - sum(${byteLength}) over (partition by arrival) as bytes_before
       from (
-        select event.arrival, event.actor, event.seq, ${storedColumns} from atoll.event
-        where ${isOfEntity} and event.arrival < $5::int8
-          and not exists (
-            select from unnest($7::text[], $8::int8[]) as above (name, seq) join atoll.actor using (name)
-            where actor.id = event.actor and event.seq <= above.seq)
-        order by event.arrival desc limit $4::int8
+        select event.*, actor.name
+        from atoll.actor cross join lateral (
+          with recursive search (low, high) as (
+            (select case when event.arrival < $5::int8 then event.seq else 0 end, event.seq
+             from ${eventsOfActor} order by event.seq desc limit 1)
+            union all
+            select case when is_before then probe.seq else low end, case when is_before then high else (low + high) / 2 end
+            from search cross join lateral (
+              select event.seq, event.arrival < $5::int8 as is_before
+              from ${eventsOfActor} and event.seq >= (low + high) / 2 order by event.seq limit 1
+            ) as probe
+            where low + 1 < high
+          )
+          select max(low) as seq from search
+        ) as newest cross join lateral (
+          select event.arrival, event.seq, ${storedColumns}
+          from ${eventsOfActor} and event.seq <= newest.seq and event.arrival < $5::int8
+            and event.seq > coalesce(($8::int8[])[array_position($7::text[], actor.name)], 0)
+          order by event.seq desc limit $4::int8
+        ) as event
+        order by event.arrival desc fetch first ($4::int8) rows with ties
       ) as page
     ) as event
     where bytes_before = 0 or bytes_before < $6::int8
     order by event.arrival desc`,
   binaryColumns: [...eventBinaryColumns, false, false, false],
+};
+
+/** The row without an id has the number of events. The part is read first, so no condition on an entity chooses the index. */
+const readChangedIds: Statement = {
+  name: 'atoll_changed_ids',
+  text: `
+    with part as materialized (
+      select entity_type, entity_id from atoll.event
+      where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2)
+        and seq between $3::int8 and $4::int8
+    )
+    select null as id, count(*) from part
+    union all
+    (select distinct entity_id, 0 from part where entity_type = $5 and entity_id > $6 order by entity_id limit $7::int8)
+    order by id nulls first`,
 };
 
 function parametersOfEntity({ type, id }: EntityRef, shard: number): readonly ParameterWriter[] {
@@ -239,6 +282,16 @@ export class PostgresEventStore implements EventStore {
     ]);
     const rows = await serverCheck.trusted(read);
     return rows.map((row) => ({ ...readEventRow(entity, row[4], row), arrival: Number(row[3]) }));
+  }
+
+  async changedIds(
+    { shard, actor, from, to }: StreamPart,
+    { type, after = '', limit }: IdPage,
+  ): Promise<ChangedIds> {
+    const { reads, serverCheck } = this.context;
+    const read = reads.run(readChangedIds, [shard, actor, from, to, type, after, limit]);
+    const [counted, ...rows] = await serverCheck.trusted(read);
+    return { ids: rows.map(([id]) => id as string), events: Number(counted?.[1]) };
   }
 
   async rangeBytes(of: EventRange): Promise<readonly EventBytes[]> {

@@ -78,7 +78,8 @@ const upsertRecord: Statement = {
 
 /**
  * Restores an event without checking the owner of the shard, because the hash decides the content. The arrival number of a
- * missing event is lost, so the event follows its predecessor.
+ * missing event is lost, so the event follows its predecessor. It leaves room for missing events between the two,
+ * because the history needs arrival numbers that grow along a stream.
  */
 const upsertEvent: Statement = {
   name: 'atoll_restore_event',
@@ -86,9 +87,9 @@ const upsertEvent: Statement = {
     insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, prev, body, proof, has_met)
     select $3::int8,
       coalesce((
-        select earlier.arrival + 1 from atoll.event as earlier
+        select earlier.arrival + $3::int8 - earlier.seq from atoll.event as earlier
         where earlier.shard = $1::int2 and earlier.actor = actor.id and earlier.seq < $3::int8 order by earlier.seq desc limit 1
-      ), 0),
+      ), $3::int8 - 1),
       $1::int2, actor.id, $4::text, $5::text, decode($6::text, 'hex'), decode($7::text, 'hex'), $8::bytea, ''::bytea, $9::int2 = 1
     from atoll.actor where actor.name = $2::text
     on conflict (shard, actor, seq) do update

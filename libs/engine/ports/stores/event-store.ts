@@ -69,6 +69,19 @@ export interface ArrivedRow extends EventRow {
   readonly arrival: number;
 }
 
+/** The first `limit` ids of a type after the id `after`, in byte order. */
+export interface IdPage {
+  readonly type: string;
+  readonly after: string | undefined;
+  readonly limit: number;
+}
+
+export interface ChangedIds {
+  readonly ids: readonly string[];
+  /** The number of stored events in the part of the stream, of any entity. It reveals a gap. */
+  readonly events: number;
+}
+
 /** Reads stored events, and checks neither hashes nor gaps. The engine reads the events of an entity through `EntityLog`. */
 export interface EventStore {
   /**
@@ -81,7 +94,10 @@ export interface EventStore {
   entityEventRows(ranges: readonly EntityEventRange[], size: PageSize): Promise<readonly RowOfRange[]>;
   /**
    * The history that users see: the stored events of an entity that `above` does not include, also discarded ones, the
-   * latest arrival first.
+   * latest arrival first. It relies on commits that store each stream in order.
+   *
+   * A repaired event can have the same `arrival` as an event of another actor. A page then has both, also beyond its
+   * limits, because the next page begins below that number.
    */
   entityHistory(
     entity: EntityRef,
@@ -89,6 +105,8 @@ export interface EventStore {
     page: ArrivalPage,
     above?: VersionVector,
   ): Promise<readonly ArrivedRow[]>;
+  /** The entities that have events in a part of a stream. It visits every event of the part. */
+  changedIds(part: StreamPart, page: IdPage): Promise<ChangedIds>;
   /** Committed events of a stream, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
   rangeBytes(range: EventRange): Promise<readonly EventBytes[]>;
   /** Adds the proof of its origin to an event, if it is stored. A proof is valid whichever process owns the shard. */

@@ -1,14 +1,16 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { RegionCursors } from '../anti-entropy/region-cursors.js';
-import { eventOfRow } from '../entity-log/stored-rows.js';
+import type { Event } from '@atoll/core/events/event.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { eventOfRow } from './stored-rows.js';
 
 /** The bounds of the search in one stream: the events up to `low` are not after the time, and those from `high` on are. */
 interface Bounds {
   low: number;
   high: number;
+  /** The first intact event from `high` on; `Infinity` if none is known. */
+  intact: number;
 }
 
 /**
@@ -27,8 +29,8 @@ export class TimeCut {
   /** @param millis since 1970 */
   constructor(
     private readonly context: RegionContext,
-    private readonly cursors: Pick<RegionCursors, 'vector'>,
-    private readonly millis: number,
+    private readonly cursors: { vector(shard: number, kind: 'stored'): VersionVector },
+    readonly millis: number,
   ) {}
 
   /**
@@ -45,26 +47,44 @@ export class TimeCut {
     return cut;
   }
 
+  /**
+   * Where a stream passes the time. The events between the two numbers are compacted or damaged, so their time is unknown.
+   *
+   * @returns the last number of the cut, and that of the next intact event, or `upTo + 1` if there is none up to `upTo`
+   */
+  async edge(
+    shard: number,
+    actor: Actor,
+    upTo: number,
+  ): Promise<{ readonly last: number; readonly next: number }> {
+    const last = this.millis === Infinity ? upTo : await this.lastSeq(shard, actor, upTo);
+    return { last, next: Math.min(this.boundsOf(shard, actor).intact, upTo + 1) };
+  }
+
+  private boundsOf(shard: number, actor: Actor): Bounds {
+    return getOrPut(this.streams, `${shard} ${actor}`, () => ({ low: 0, high: Infinity, intact: Infinity }));
+  }
+
   private async lastSeq(shard: number, actor: Actor, upTo: number): Promise<number> {
-    const bounds = getOrPut(this.streams, `${shard} ${actor}`, () => ({ low: 0, high: Infinity }));
+    const bounds = this.boundsOf(shard, actor);
     while (bounds.low < upTo && bounds.low + 1 < bounds.high) {
       // Without an upper bound, probe the end of the stream. The result then also serves the following entities.
       const from =
         bounds.high === Infinity
           ? Math.max(upTo, seqOf(this.cursors.vector(shard, 'stored'), actor))
           : Math.floor((bounds.low + bounds.high) / 2);
-      if ((await this.millisAt(shard, actor, from)) <= this.millis) bounds.low = from;
-      else bounds.high = from;
+      const event = await this.nextIntact(shard, actor, from);
+      if (event && event.time.wallMillis <= this.millis) bounds.low = from;
+      else {
+        bounds.high = from;
+        bounds.intact = event?.dot.seq ?? Infinity;
+      }
     }
     return Math.min(bounds.low, upTo);
   }
 
-  /** The time of the next intact event; `Infinity` if there is none. */
-  private async millisAt(shard: number, actor: Actor, from: number): Promise<number> {
+  private async nextIntact(shard: number, actor: Actor, from: number): Promise<Event | undefined> {
     const [row] = await this.context.log.events.eventRows({ shard, actor, from, limit: 1, bytesMax: 1 });
-    if (!row) return Infinity;
-    return (
-      eventOfRow(this.context, row, shard)?.time.wallMillis ?? this.millisAt(shard, actor, row.dot.seq + 1)
-    );
+    return row && (eventOfRow(this.context, row, shard) ?? this.nextIntact(shard, actor, row.dot.seq + 1));
   }
 }

@@ -1,0 +1,85 @@
+import { afterEach, expect, it, vi } from 'vitest';
+import { OperatingError } from '@atoll/core/errors.js';
+import { counter, defineAtoll, entity } from '@atoll/schema';
+import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
+import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
+import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+
+const { entityTypes: types } = defineAtoll({ entities: { note: entity({ fields: { count: counter() } }) } });
+const regions = ['us', 'eu'];
+const wait = { maxWaitMillis: 60_000 };
+const operations = [{ field: 'count', op: 'increment', by: 1 }];
+
+afterEach(() => void vi.restoreAllMocks());
+
+/** @returns the period of the writes */
+async function write(world: MemoryWorld, ids: readonly string[], writers = regions) {
+  await world.clock.advance(10);
+  const sinceMillis = world.clock.wallMillis();
+  const writes = ids.map((id, at) =>
+    world
+      .region(writers[at % writers.length]!)
+      .commands.handle({ entity: { type: 'note', id }, kind: 'update', operations, caller: 'shop' }, wait),
+  );
+  await world.run(Promise.all(writes));
+  await world.converged();
+  return { sinceMillis, untilMillis: world.clock.wallMillis() };
+}
+
+/** Asks the regions in turn for the next page. */
+async function listChanged(world: MemoryWorld, period: Awaited<ReturnType<typeof write>>, limit = 100) {
+  const found: string[] = [];
+  let after: string | undefined;
+  for (let page = 0; page === 0 || after !== undefined; page += 1) {
+    const query = { type: 'note', period, after, limit, bytesMax: 1e6 };
+    const { entities, next } = await world.run(
+      world.region(regions[page % 2]!).pointInTime.changed(query, wait),
+    );
+    for (const {
+      entity: { id },
+      inPeriod,
+    } of entities)
+      found.push(inPeriod instanceof OperatingError ? `${id}: ${inPeriod.code}` : id);
+    after = next;
+  }
+  return found;
+}
+
+it.each([30, 300])('reads only the events and entities of the period, beside %i others', async (size) => {
+  const scans = vi.spyOn(MemoryEntityStore.prototype, 'listStates');
+  const states = vi.spyOn(MemoryEntityStore.prototype, 'states');
+  const parts = vi.spyOn(MemoryEventStore.prototype, 'changedIds');
+  const world = await MemoryWorld.started({ regions, types, limits: { periodEventsMax: 4 } });
+  const all = Array.from({ length: size }, (_, id) => `${id}`);
+  await write(world, all);
+  const period = await write(world, ['7', '21', '3', '7']);
+  await write(world, all);
+  vi.clearAllMocks();
+  expect(await listChanged(world, period)).toEqual(['21', '3', '7']);
+  expect(scans).not.toHaveBeenCalled();
+  expect(states.mock.settledResults.flatMap(({ value }) => value)).toHaveLength(3);
+  expect(parts.mock.settledResults.reduce((sum, { value }) => sum + value.events, 0)).toBe(4);
+});
+
+it.each([
+  ['the log', 7, false],
+  ['a scan', 6, true],
+])('lists by id from %s, and continues in any region', async (_name, periodEventsMax, isScan) => {
+  const scans = vi.spyOn(MemoryEntityStore.prototype, 'listStates');
+  const world = await MemoryWorld.started({ regions, types, limits: { periodEventsMax, adminPageRows: 2 } });
+  await write(world, ['b', 'c']);
+  const period = await write(world, ['😀', 'c', 'a', '\uffee', 'B', 'a', 'd']);
+  for (const limit of [1, 100])
+    expect(await listChanged(world, period, limit)).toEqual(['B', 'a', 'c', 'd', '\uffee', '😀']);
+  expect(scans.mock.calls.length > 0).toBe(isScan);
+});
+
+it.each(['a', 'b', 'c'])('reports the entity %s if its only event is missing', async (id) => {
+  const world = await MemoryWorld.started({ regions, types, shards: 1 });
+  await write(world, ['before'], ['us']);
+  const period = await write(world, ['a', 'b', 'c'], ['us']);
+  await write(world, ['later'], ['us']);
+  removeEvents(world.databases.get('us')!.shard(0), { type: 'note', id }, () => true);
+  expect(await listChanged(world, period)).toContain(`${id}: entity_damaged`);
+});

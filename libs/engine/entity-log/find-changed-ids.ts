@@ -1,0 +1,75 @@
+/**
+ * An undo needs the entities of a type that were changed in a period. Reading all entities finds them, but takes hours
+ * for a large type. The events of a period are one part of each stream, so a short period is cheaper to read.
+ *
+ * The log can replace the scan only if it has every event of the period. The entity of a compacted or missing event is
+ * unknown, and the user must learn that it cannot be undone. Both ways give ids in the same order, so each page can
+ * choose its way, in any region.
+ */
+import { seqOf } from '@atoll/core/clocks/version-vector.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { lastCompactedVector } from '../ports/stores/compaction-store.js';
+import type { IdPage, StreamPart } from '../ports/stores/event-store.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { TimeCut } from './time-cut.js';
+
+/** A period has the events that `end` includes and `start` does not. */
+interface PeriodCuts {
+  readonly start: TimeCut;
+  readonly end: TimeCut;
+}
+
+/** The events that one statement visits. */
+const statementEventsMax = 5_000;
+
+/**
+ * The next entities of a type that have events in a period.
+ *
+ * @returns `undefined` if the period has too many events, or the log does not have all of them
+ * @throws LogUnavailable
+ */
+export async function findChangedIds(
+  context: RegionContext,
+  cuts: PeriodCuts,
+  page: IdPage,
+): Promise<readonly string[] | undefined> {
+  const parts = await partsOfPeriod(context, cuts, page.type);
+  if (!parts) return undefined;
+  let ids: readonly string[] = [];
+  for (const part of parts) {
+    for (let { from } = part; from <= part.to; from += statementEventsMax) {
+      const to = Math.min(part.to, from + statementEventsMax - 1);
+      const found = await context.log.events.changedIds({ ...part, from, to }, page);
+      if (found.events < to - from + 1) return undefined;
+      ids = [...new Set([...ids, ...found.ids])].sort(compareUtf8).slice(0, page.limit);
+    }
+  }
+  return ids;
+}
+
+/** @returns `undefined` if the period has too many events, or if compaction of the type has reached it */
+async function partsOfPeriod(
+  { log, limits }: RegionContext,
+  { start, end }: PeriodCuts,
+  type: string,
+): Promise<readonly StreamPart[] | undefined> {
+  const parts: StreamPart[] = [];
+  let events = 0;
+  // The cursors in memory can be behind those in the database if another process owns the shard.
+  for (const [shard, cursors] of await log.shards.cursors()) {
+    for (const { actor, stored } of cursors) {
+      const { last, next } = await start.edge(shard, actor, stored);
+      if (last === stored) continue;
+      // This is read after the edge, so it covers a compaction at the same time. A later one leaves a gap in the part.
+      const compacted = await log.compaction.lastCompacted(shard);
+      if (compacted.some((one) => one.type === type && one.untilMillis > start.millis)) return undefined;
+      // Compacted events at the edge are therefore older than the period, or of other types.
+      const from = Math.min(next, Math.max(last, seqOf(lastCompactedVector(compacted), actor)) + 1);
+      const to = (await end.edge(shard, actor, stored)).next - 1;
+      events += Math.max(0, to - from + 1);
+      if (events > limits.periodEventsMax) return undefined;
+      parts.push({ shard, actor, from, to });
+    }
+  }
+  return parts;
+}
