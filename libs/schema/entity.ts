@@ -1,4 +1,4 @@
-import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
+import { historyDaysMax, historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { readPublish, type Events } from './events.js';
 import { SchemaError } from './schema-error.js';
@@ -125,7 +125,6 @@ const optionNames: readonly (keyof EntityOptions<Fields>)[] = [
 ];
 
 const schemaVersionMax = 1_000_000;
-const historyDaysMax = 36_500;
 
 /**
  * Declares an entity type: its fields, each with a merge policy, and its options.

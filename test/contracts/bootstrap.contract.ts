@@ -115,6 +115,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
         states: await log.entities.states(carts, 1e6),
         baseSnapshots: await log.compaction.baseSnapshots(carts, 1e6),
         lastCompacted: await log.compaction.lastCompacted(),
+        watermarks: await log.retention.watermarks(0, [0, 19, 20]),
         cursors: await log.shards.cursors(),
         catalog: await log.catalog.changedAfter(0),
         openConflicts: await log.conflicts.entitiesWithConflicts({ ...allCarts, needsDecision: true }),
@@ -127,6 +128,11 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       expect(await eu.database.bootstrap.begin(progress)).toBe(true);
       await copyEvents(1);
       await write(10);
+      const [{ ownerEpoch } = { ownerEpoch: 0 }] = await us.log.ownership.owners();
+      for (let hour = 1; hour <= 20; hour += 1) {
+        const watermark = { cursors: new Map([[us.log.identity.actor, hour]]), createdMillis: hour };
+        await us.log.retention.addWatermark({ shard: 0, ownerEpoch }, watermark, 100);
+      }
       const large = entityRow(cart(`${awkward}0`));
       await writer.write({ entities: [wholeRow(large)] });
       await writer.write({
@@ -135,6 +141,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       await us.log.catalog.addWritten({ type: 'cart', options: defaultOptions, fieldKeys: ['note:lww'] });
       const snapshot = await us.log.bootstrapSource.openSnapshot('eu');
       const expected = await contentOf(us.log);
+      expect(expected.watermarks.map((watermark) => watermark?.createdMillis)).toEqual([20, 1, undefined]);
       await write(5);
       await copyEvents(21, snapshot.id, Uint8Array.of(1, 2));
       expect(await copyTables(snapshot.id, await regions.start('us'))).toBeGreaterThan(3);

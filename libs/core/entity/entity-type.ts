@@ -40,6 +40,9 @@ export interface EntityType extends TypeOptions {
 /** No younger event is compacted, so that a region can catch up from a backup of this age. */
 export const historyDaysMin = 7;
 
+/** The longest history that a type can declare. Each shard remembers the age of its events for this long. */
+export const historyDaysMax = 36_500;
+
 /** Whether the release declares the type. If not, clients can only delete and erase its entities. */
 export function isDeclared(type: EntityType | undefined): boolean {
   return type !== undefined && type.fields.size > 0;

@@ -63,6 +63,31 @@ async function conflictsIn(world: MemoryWorld, region: string, state: 'open' | '
 }
 
 describe('retention', () => {
+  it.each([5, 40])(
+    'compacts at once the events of the %i days before a history that is declared later',
+    async (days) => {
+      const releases = new Map([
+        ['us', defineAtoll({ entities: { note: entityOf({ fields }) } }).entityTypes],
+      ]);
+      const world = await start({ regions: ['us'], releases });
+      const watermarks = () => world.databases.get('us')!.shard(0).watermarks;
+      for (let day = 0; day < days + 30; day += 1) {
+        await write(world, 'us', increment);
+        const newest = watermarks().at(-1);
+        await world.clock.until(() => watermarks().at(-1) !== newest, 'a day has passed');
+      }
+      releases.set(
+        'us',
+        defineAtoll({ entities: { note: entityOf({ fields, historyDays: 30 }) } }).entityTypes,
+      );
+      await world.restart('us');
+      // One round of retention, and less than a day.
+      await world.clock.advance(300);
+      expect([storedIn(world, 'us'), watermarks().length]).toEqual([30, days + 30]);
+      expect((await valueIn(world, 'us'))?.count).toBe(days + 30);
+    },
+  );
+
   it('compacts an event in time, although the numbers of an old watermark were raised', async () => {
     const world = await start();
     await world.clock.advance(historyMillis);

@@ -18,7 +18,7 @@
  *   checks it.
  */
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
+import { historyDaysMax } from '@atoll/core/entity/entity-type.js';
 import type { OwnedShard } from '../ports/stores/ownership-store.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -54,7 +54,7 @@ export class Watermarks {
    * @throws LogUnavailable
    */
   async advance(state: ShardState): Promise<Watermark | undefined> {
-    const { log, clock, timing, userTypes } = this.context;
+    const { log, clock, timing } = this.context;
     const [newest] = await log.retention.watermarks(state.shard, [0]);
     const createdMillis = clock.wallMillis();
     // A watermark of a clock that was ahead must not stop the following ones.
@@ -63,15 +63,12 @@ export class Watermarks {
     // The new watermark must have all events that are concurrent with the newest. After a start of Postgres in any
     // region, such an event may have been lost there and still arrive from Kafka, until that region writes again.
     if (newest && this.peerTracker.awaitsRestartRecord(state.shard)) return newest;
-    // Watermarks are kept for the longest history, and one more for `earlierTarget`.
-    const days = Math.max(
-      historyDaysMin,
-      ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
-    );
+    // A later release can declare any history, and must then find the old events at once. So watermarks are kept for
+    // the longest possible history, and one more for `earlierTarget`. They take about 1.5 MB per shard and year.
     await log.retention.addWatermark(
       ownerOf(state),
       { cursors: storedVector(state), createdMillis },
-      this.watermarksIn(days) + 1,
+      this.watermarksIn(historyDaysMax) + 1,
     );
     return undefined;
   }
