@@ -130,7 +130,7 @@ groups:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
-        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|background jobs|link from .+"}) > 0
+        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|background jobs|open snapshot|link from .+"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -143,6 +143,12 @@ groups:
         annotations:
           summary: 'A background job of {{ $labels.job }} keeps failing, and atoll status names the job and its error'
           runbook: docs/operating/runbooks/atoll-job-failing.md
+      - alert: AtollSnapshotOpen
+        expr: max by (kind, pid, role, application, job) (atoll_open_snapshot_seconds) > 300
+        labels: { severity: warning }
+        annotations:
+          summary: 'Writes in {{ $labels.job }} get slower, because a {{ $labels.kind }} holds a snapshot of Postgres: process "{{ $labels.pid }}", role "{{ $labels.role }}", application "{{ $labels.application }}"'
+          runbook: docs/operating/runbooks/atoll-snapshot-open.md
       - alert: AtollLogHeld
         expr: sum by (cause, job) (atoll_log_held_bytes) > 0
         for: 1h

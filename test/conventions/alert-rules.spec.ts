@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
@@ -6,6 +6,7 @@ import { parse } from 'yaml';
 import { z } from 'zod';
 import { counters, gauges, histograms, type MetricEntry } from '@atoll/adapters/metrics/metric-catalogue.js';
 import { parsePromql } from './promql.js';
+import { readText, trackedFiles } from './repository.js';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const duration = z.string().regex(/^\d+(ms|s|m|h|d)$/);
@@ -143,16 +144,16 @@ describe('an invalid expression is rejected', () => {
 });
 
 describe('a metric of the catalogue', () => {
-  it('is set somewhere in the engine', () => {
-    const engine = join(root, 'libs/engine');
-    const sources = readdirSync(engine, { recursive: true, encoding: 'utf8' })
-      .filter(
-        (path) =>
-          path.endsWith('.ts') && !path.endsWith('.spec.ts') && path !== join('ports', 'telemetry.ts'),
+  it('is set somewhere in a region', () => {
+    const sources = trackedFiles()
+      .filter((path) =>
+        /^(libs\/(engine|adapters)|apps\/region)\/.*(?<!\.spec|ports\/telemetry|metric-catalogue)\.ts$/.test(
+          path,
+        ),
       )
-      .map((path) => readFileSync(join(engine, path), 'utf8'))
+      .map((path) => readText(path))
       .join('\n');
     const names = [...Object.keys(counters), ...Object.keys(gauges), ...Object.keys(histograms)];
-    expect(names.filter((name) => !sources.includes(`'${name}'`))).toEqual([]);
+    expect(names.filter((name) => !new RegExp(`'${name}'|ByName\\.${name}`).test(sources))).toEqual([]);
   });
 });

@@ -172,6 +172,8 @@ describe.concurrent('the alert rules', () => {
       [`atoll_ready{${labels}}`]: isHealthy ? '1x60' : '0x60',
       [`atoll_deployment_problems{${labels},subject="Postgres",severity="error"}`]: gauge,
       [`atoll_deployment_problems{${labels},subject="background jobs",severity="warning"}`]: gauge,
+      [`atoll_open_snapshot_seconds{${labels},kind="session",pid="7",role="backup",application="pg_dump"}`]:
+        isHealthy ? '60x60' : '60+60x60',
       [bypassed]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_outbox_age_millis{${labels}}`]: isHealthy ? '0x60' : '0+60000x60',

@@ -3,6 +3,7 @@ import { Inject, Injectable, type OnApplicationBootstrap, type OnModuleDestroy }
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { OpenSnapshots, snapshotProblem } from '@atoll/adapters/postgres/requirements/open-snapshots.js';
 import { LatestSettings, ProcessHost } from '../config/settings.module.js';
 import { Engine, RegionEventLog, RegionTelemetry, StartSettings } from '../injection-tokens.js';
 import { PeerKeys } from '../replication/peer-keys.js';
@@ -16,12 +17,13 @@ const aloneSecondsMax = 5;
 type Check = () => Promise<readonly DeploymentProblem[] | undefined>;
 
 /**
- * Repeats the checks of the doctor while the process runs, and reports their problems. The transport checks Kafka by itself, and the
- * engine the clock.
+ * Repeats the checks of the doctor while the process runs, and reports their problems. It also looks for open
+ * snapshots. The transport checks Kafka by itself, and the engine the clock.
  */
 @Injectable()
 export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly stopped = new AbortController();
+  private readonly snapshots = new OpenSnapshots();
 
   constructor(
     private readonly settings: StartSettings,
@@ -38,6 +40,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
     const { jobs } = this.engine.process;
     void this.restartWithoutDatabase();
     void this.repeat('postgres', () => jobs.attempt('Postgres check', () => this.log.findProblems()));
+    void this.repeat('snapshots', () => jobs.attempt('snapshot check', () => this.checkSnapshots()));
     void this.repeat('certificates', async () =>
       expiryProblems(
         await usedCertificates({ ...this.latest.value, certificates: this.certificates?.files }),
@@ -74,6 +77,16 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
       seconds = (await this.engine.process.status.hasLostDatabaseAlone()) ? seconds + 1 : 0;
     }
     this.host.restart('only other processes of the region reach its database');
+  }
+
+  /** @throws LogUnavailable */
+  private async checkSnapshots(): ReturnType<Check> {
+    const open = this.snapshots.note(await this.log.readHorizons(), performance.now());
+    this.telemetry.resetGauge('open_snapshot_seconds');
+    // Holders without a process can have the same labels. The oldest is set last.
+    for (const { seconds, kind, pid, role, application } of open.toReversed())
+      this.telemetry.gauge('open_snapshot_seconds', seconds, { kind, pid, role, application });
+    return open.map(snapshotProblem);
   }
 
   /**

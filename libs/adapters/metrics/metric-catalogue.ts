@@ -234,6 +234,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log show each, with its remedy',
     labels: ['subject', 'severity'],
   },
+  open_snapshot_seconds: {
+    help: 'Age of the oldest snapshots in Postgres that have been open for more than a minute, counted from the start of this process at most. They slow each write',
+    labels: ['kind', 'pid', 'role', 'application'],
+  },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
   writes_failing: {
     help: '1 while all commits of this process fail, or the database has lost events. The process is not ready then',

@@ -34,6 +34,7 @@ scrape_configs:
 | The regions have the same data, verified regularly | \`AtollRegionsDiffer\`, \`AtollNotVerified\`, \`AtollFork\` |
 | Servers, certificates and addresses are correct | \`AtollDeploymentProblem\` |
 | Background jobs succeed | \`AtollJobFailing\` |
+| No snapshot of Postgres stays open for 5 minutes | \`AtollSnapshotOpen\` |
 | Old events are compacted | \`AtollLogHeld\` |
 | No unexpected errors occur | \`AtollUnexpectedErrors\` |
 

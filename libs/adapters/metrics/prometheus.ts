@@ -28,6 +28,8 @@ export interface PrometheusTelemetry extends Telemetry {
   quantiles(name: HistogramName): Promise<readonly Quantiles[]>;
   /** How long the events of the last 15 minutes took, per link. */
   recentLag(): readonly RecentSeries<LinkLabels>[];
+  /** Removes all series of a gauge whose label values come and go. */
+  resetGauge(name: GaugeName): void;
   readonly registry: Registry;
 }
 
@@ -64,6 +66,7 @@ export function createPrometheusTelemetry(log: Log, { hasProcessMetrics = true }
     count: (name: CounterName, labels, by = 1) => counterSums[name].add(labels, by),
     gauge: (name: GaugeName, value, labels) =>
       gaugesByName[name].set(knownLabels(gauges[name], labels), value),
+    resetGauge: (name) => gaugesByName[name].reset(),
     observe(name: HistogramName, value, labels) {
       histogramsByName[name].observe(knownLabels(histograms[name], labels), value);
       if (name === 'lag_millis')

@@ -27,6 +27,7 @@ import {
   type DatabaseProblem,
 } from './requirements/check-database.js';
 import { seePrivileges } from './requirements/connection-failures.js';
+import { readHorizons, type Horizons } from './requirements/open-snapshots.js';
 import { ServerCheck } from './requirements/server-check.js';
 import { readServerIdentity } from './requirements/server-identity.js';
 import { measureStorage, type Storage } from './sizes/measure-storage.js';
@@ -87,6 +88,12 @@ export interface PostgresEventLog extends EventLog {
    * @throws LogUnavailable
    */
   findProblems(): Promise<readonly DeploymentProblem[]>;
+  /**
+   * Reads what keeps old row versions in the database, for `OpenSnapshots`.
+   *
+   * @throws LogUnavailable
+   */
+  readHorizons(): Promise<Horizons>;
   /** Waits for the calls in progress, then closes all connections. */
   close(): Promise<void>;
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in the Postgres schema `atoll_data`. */
@@ -193,6 +200,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
       database,
       hasReadBacklog: () => pools.reads.hasBacklog,
       findProblems: () => findProblems(settings, needs),
+      readHorizons: () => mapErrors(readHorizons(pools.reads)),
       createTypeViews: (types) => mapErrors(createTypeViews(pools.reads, types)),
       saveStaleness: (staleness) => mapErrors(saveStaleness(pools.reads, staleness)),
       measureStorage: () => mapErrors(measureStorage(pools.reads)),

@@ -195,6 +195,7 @@ const runbookBySubject: Readonly<Record<string, string>> = {
   log: 'atoll-regions-differ',
   escrow: 'planned-switch-over',
   'background jobs': 'atoll-job-failing',
+  'open snapshot': 'atoll-snapshot-open',
 };
 
 /** A problem that a check of the region has reported. */

@@ -94,6 +94,7 @@ export type GaugeName =
   | 'strong_shards'
   | 'cache_bytes'
   | 'deployment_problems'
+  | 'open_snapshot_seconds'
   | 'isolated'
   | 'writes_failing'
   | 'verification_differences'

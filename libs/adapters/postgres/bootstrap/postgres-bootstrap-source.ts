@@ -14,6 +14,7 @@ import type {
 } from '@atoll/engine/ports/region-database.js';
 import type { Connections } from '../connections.js';
 import { sqlStateOf, unavailable } from '../failures.js';
+import { bootstrapApplication } from '../requirements/open-snapshots.js';
 import { migrations } from '../migrations.js';
 import { copiedTables, compactedEvents, packRows, schemaHash, type CopiedTable } from './copied-tables.js';
 
@@ -84,6 +85,7 @@ export class PostgresBootstrapSource implements BootstrapSource {
     signal: AbortSignal,
     onOpen: (opened: Snapshot) => void,
   ): Promise<void> {
+    await client.query(`select set_config('application_name', $1, true)`, [bootstrapApplication + region]);
     const names = (await copiedTables(client)).map(({ sqlName }) => sqlName);
     const { rows } = await client.query<Snapshot>(
       `select ${snapshotId('pg_export_snapshot()')} as id,
