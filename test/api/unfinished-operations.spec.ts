@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { buildCli } from '@atoll/cli/cli.js';
+import { followCatchUp } from '@atoll/cli/terminal/catch-up-progress.js';
 import {
   createRegionClient,
   explainsSilence,
@@ -53,6 +54,13 @@ describe('a removal that has reached only one region', () => {
     );
   }, 4 * apiServerStartMillisMax);
   afterAll(() => servers?.stop(), apiServerStartMillisMax);
+
+  it('shows in the progress of atoll wait', async () => {
+    const describeProgress = followCatchUp(
+      [...urls].map(([region, url]) => createRegionClient({ region, url })),
+    );
+    await expect.poll(() => JSON.stringify(describeProgress())).toContain("eu: Region 'eu' has stopped");
+  });
 
   it('shows once in atoll status, which ends with 3 for the stopped region and does not blame the network', async () => {
     const { out } = await vi.waitFor(async () => {

@@ -75,6 +75,9 @@ it('a batch reads the pending events that it applies at once, when the backlogs 
     observe(region, ports) {
       const eventRows = ports.log.events.eventRows.bind(ports.log.events);
       if (region === 'ap') ports.log.events.eventRows = (query) => ((reads += 1), eventRows(query));
+      const ofEntities = ports.log.events.entityEventRows.bind(ports.log.events);
+      if (region === 'ap')
+        ports.log.events.entityEventRows = (...query) => ((reads += 1), ofEntities(...query));
       return ports;
     },
   });

@@ -273,7 +273,10 @@ describe('atoll wait --converged', () => {
     expect([early.code, early.err]).toEqual([5, expect.stringMatching(/eu has not received .* from us/)]);
     expect(await coupon('eu')).toBeNull();
     apiServers.heal();
-    expect(await atoll(['wait', '--converged'])).toEqual({ code: 0, out: 'converged: us, eu\n', err: '' });
+    const { code, out, err } = await atoll(['wait', '--converged']);
+    expect([code, out]).toEqual([0, 'converged: us, eu\n']);
+    // A wait of more than two seconds shows its progress.
+    expect(err).toMatch(/^$|^waiting until all regions have all writes\n/);
     expect(await coupon('eu')).toEqual(await coupon('us'));
   }, 60_000);
 });

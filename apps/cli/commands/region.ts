@@ -207,6 +207,8 @@ function describeJoin(
   if (applied)
     output.say(`${region} joins with a new identity; it serves when it has fetched the missing events`);
   else if (state !== 'joining') output.say(dryRunNote);
+  if (applied || state === 'joining')
+    output.say('to follow its progress: atoll wait --converged --max-wait 86400000');
 }
 
 function isSame({ before, after }: { readonly before: Membership; readonly after: Membership }): boolean {

@@ -2,7 +2,9 @@ import type { Command } from 'commander';
 import { RequestRejected } from '@atoll/client';
 import { awaitConvergence, readLinks } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
+import { followCatchUp } from '../terminal/catch-up-progress.js';
 import { exitCodes } from '../terminal/exit.js';
+import { withProgress } from '../terminal/progress.js';
 import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
 
@@ -19,7 +21,9 @@ export function addWaitCommand(cli: Command, invocation: Invocation): void {
     .action((flags: WaitFlags) =>
       invocation.run(async (output) => {
         const regions = await connectRegions(flags);
-        const quarantined = await awaitConvergence(regions, flags.maxWait);
+        const quarantined = await withProgress(output, followCatchUp(regions), () =>
+          awaitConvergence(regions, flags.maxWait),
+        );
         const names = regions.map(({ region }) => region);
         const links = await retryCall(() => readLinks(chooseRegion(regions, undefined))).catch(
           (error: unknown) => {

@@ -17,7 +17,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   'join-region': (region) => ({
     summary: `${region} has not finished joining`,
-    effect: `${region} serves no clients, and nothing becomes stable. It needs all regions: remove one that is lost for good.`,
+    effect: `${region} serves no clients, and nothing becomes stable. It needs all regions.`,
   }),
   'revoke-escrow': (region) => ({
     summary: `${region} is removed, and still has units of bounded counters`,

@@ -104,15 +104,17 @@ export interface BootstrapStatus {
   readonly progress?: BootstrapProgress | undefined;
   /** Why the last step of this process has failed. */
   readonly problem?: string | undefined;
+  /** The steps have failed for a long time. A single failure is no reason to give up the source. */
+  readonly isStalled?: boolean;
 }
 
-export function describeBootstrap({ progress, problem }: BootstrapStatus): string {
+export function describeBootstrap({ progress, problem, isStalled }: BootstrapStatus): string {
   const source = progress?.source === undefined ? 'another region' : regionOf(progress.source);
   const sentences = [
     `This region bootstraps its database from ${source}, because other regions have compacted events that it is missing.`,
     ...(progress?.source === undefined ? [] : [describeProgress(progress)]),
     ...(problem === undefined ? [] : [`The last step has failed, and is retried: ${problem}.`]),
-    ...(problem === undefined || progress?.source === undefined
+    ...(!isStalled || progress?.source === undefined
       ? []
       : [
           `If ${source} fails and cannot be repaired, stop it, and run: atoll region remove ${source}. The bootstrap then uses another region.`,

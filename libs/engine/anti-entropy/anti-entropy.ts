@@ -19,6 +19,7 @@ import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.
 import type { FallbackWatch } from '../replication/fallback-watch.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
+import { firstToFetch, neededBy } from './fetch-order.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -34,6 +35,7 @@ import type { ProtocolVersions } from '../schemas/protocol-versions.js';
  *
  * Events carry a proof of their origin, so any region can pass them on, also while ap is down. The delay gives Kafka
  * time to deliver first. There is no delay if a client's request waits for the events, or the local Kafka is down.
+ * Long ranges take turns, so that events arrive soon after those that they have seen (`fetch-order.ts`).
  *
  * Invariants:
  * - A range is in `fetching` exactly while its `isFetching` is set, so it has one fetch at a time.
@@ -352,7 +354,8 @@ export class AntiEntropy {
         },
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
-      const ready = due.filter(({ shard }) => this.mayFetch(shard));
+      const first = due.filter(({ shard }) => this.mayFetch(shard)).map((range) => this.turnOf(range));
+      const ready = [...new Set(first)].filter(({ isFetching }) => !isFetching);
       const running = Map.groupBy(this.fetching.keys(), (range) => this.hasLiveSource(range));
       for (const [isLive, ranges] of Map.groupBy(ready, (range) => this.hasLiveSource(range))) {
         const free = Math.max(0, fetchesMax - (running.get(isLive)?.length ?? 0));
@@ -405,6 +408,23 @@ export class AntiEntropy {
     return isBacklog && now - receiver.lastBacklogMillis(region) < this.inFlightMillis(range);
   }
 
+  /** The range itself, or the one that has to be fetched before it continues. */
+  private turnOf(range: MissingRange): MissingRange {
+    const { clock, timing } = this.context;
+    const { missing, receiver } = this.parts;
+    return firstToFetch(range, (shard, actor, seq) => {
+      const other = missing.rangeOf(shard, actor);
+      const nextSeq = receiver.nextSeq(shard, actor);
+      if (!other || nextSeq > Math.min(seq, missing.upTo(other))) return undefined;
+      // A failure expires, because the range may get no turn of its own before the others are complete.
+      const failedMillisAgo = clock.monotonicMillis() - (other.failedMillis ?? -Infinity);
+      if (failedMillisAgo < timing.gapFetchDelayMillisMax) return undefined;
+      const isFetchable =
+        this.mayFetch(shard) && this.hasLiveSource(other) && !receiver.isPaused(shard, actor);
+      return isFetchable && !this.isArriving(other, nextSeq) ? other : undefined;
+    });
+  }
+
   private startFetch(range: MissingRange): void {
     assert(!range.isFetching, 'a missing range has one fetch at a time');
     range.isFetching = true;
@@ -416,7 +436,10 @@ export class AntiEntropy {
     this.fetching.set(range, done);
   }
 
-  /** Fetches the range until it is complete, no region has more of it, or the rest is arriving through Kafka. */
+  /**
+   * Fetches the range until it is complete, no region has more of it, the rest is arriving through Kafka, or it gives its
+   * turn to another range.
+   */
   private async fetchRange(range: MissingRange): Promise<void> {
     this.context.telemetry.count('missing_ranges_fetched_total');
     while (!this.stopping && this.parts.ownedShards.stateOf(range.shard)) {
@@ -424,8 +447,14 @@ export class AntiEntropy {
       if (from > this.parts.missing.upTo(range)) return;
       range.nextSeq = from;
       const count = await this.fetchFromAny(range, from);
+      range.failedMillis = count === 0 ? this.context.clock.monotonicMillis() : undefined;
       if (count === 0) return;
       if (this.isArriving(range, from + count)) return;
+      const next = this.turnOf(range);
+      if (next === range) continue;
+      // A fetch from a silent region has none of the turns that `next` could take over (`fetchesMax`).
+      if (!next.isFetching && this.hasLiveSource(range)) this.startFetch(next);
+      return;
     }
   }
 
@@ -488,7 +517,9 @@ export class AntiEntropy {
           telemetry.count('events_fetched_total', { from: region }, length);
           // The report of the origin is forgotten if it has just failed to deliver, as after a compaction.
           const reported = Math.max(upTo, missing.upTo(range));
-          await receiver.receiveFetched(range.shard, range.actor, fetched, reported, range.isRequested);
+          const { shard, actor, isRequested } = range;
+          const events = await receiver.receiveFetched(shard, actor, fetched, reported, isRequested);
+          range.needs = reported - (from + length) >= length ? neededBy(events) : undefined;
         }
         if (receiver.nextSeq(range.shard, range.actor) > from) {
           missing.delivered(range, region);

@@ -1,5 +1,5 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
-import { entityKey, type StoredEvent } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
@@ -57,6 +57,8 @@ export class DependencyWatch {
    * @param arrived events that are unapplied since this commit
    */
   committed(state: ShardState, arrived: Iterable<UnappliedRow>): void {
+    // One replay checks all events of its entity.
+    const replayed = new Map<string, EntityRef>();
     // An event waits for a `dependency` (what its client had seen, in any shard) or for a `predecessor` (an earlier
     // event of its entity). The batch that applies a predecessor continues by itself, so only predecessors that may
     // never arrive matter here.
@@ -65,13 +67,14 @@ export class DependencyWatch {
       if (cause?.kind === 'dependency') {
         this.dependentShards.add(state.shard);
         this.parts.antiEntropy.reportDependency(cause.shard, cause.dot, regionOf(row.dot.actor));
-      } else if (mayBeOrphaned(state, row)) this.parts.workQueue.replay(state.shard, row.entity);
+      } else if (mayBeOrphaned(state, row)) replayed.set(entityKey(row.entity), row.entity);
       else if (cause?.kind === 'predecessor' && cause.dot.actor === this.context.identity.actor)
         this.awaitingOwn.set(
           state,
           (this.awaitingOwn.get(state) ?? new Set<string>()).add(entityKey(row.entity)),
         );
     }
+    for (const entity of replayed.values()) this.parts.workQueue.replay(state.shard, entity);
     if (this.dependentShards.size === 0) return;
     // The dependencies may have been applied before this shard was added to `dependentShards`.
     if (this.dependentShards.has(state.shard))

@@ -412,6 +412,21 @@ export class EntityLog {
     return this.faulty.report(subject, damagedEvent(subject, dot, how));
   }
 
+  /**
+   * Reads events that a batch will probably need, up to about `bytesMax`. It leaves out damaged ones and reports no
+   * fault: `streamFrom` does that if the batch needs one of them.
+   */
+  async readAhead(
+    ranges: readonly EntityEventRange[],
+    bytesMax: number,
+  ): Promise<{ readonly events: readonly Event[]; readonly bytes: number }> {
+    const { runs } = await this.readUntil(ranges, bytesMax);
+    const events = await new TimeSlices(this.context.clock).map(runs, ({ range, rows }) =>
+      rows.flatMap((row) => eventOfRow(this.context, row, range.shard) ?? []),
+    );
+    return { events: events.flat(), bytes: bytesOfRows(runs.flatMap(({ rows }) => rows)) };
+  }
+
   /** One event, which may be discarded or undecided. None if the log does not have it. */
   async storedAt(subject: EntityInShard, dot: Dot): Promise<Events | LogFault> {
     const { shard } = subject;

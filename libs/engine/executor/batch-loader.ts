@@ -24,12 +24,14 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import { missingDependency } from '@atoll/core/sessions/dependencies.js';
 import { appliedAttempts, duplicatesAmong } from '../batch/batch-mutations.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
 import { BatchData } from '../batch/batch-data.js';
 import type { BatchRows, StateRow } from '../ports/stores/entity-store.js';
+import type { EntityEventRange } from '../ports/stores/event-store.js';
 import { causeOf } from '../ports/stores/pending-rows.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import type { ClockGuard } from './clock-guard.js';
@@ -40,6 +42,7 @@ import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
 import { eventsOf, middleOf, type Work } from './work-items.js';
 import { mayRevoke, type ShardState } from '../shard/shard-state.js';
+import { isAwaited } from '../shard/unapplied-seqs.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { TimeSlices } from '../runtime/time-slices.js';
@@ -47,7 +50,7 @@ import { TimeSlices } from '../runtime/time-slices.js';
 export interface BatchLoaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cache: EntityCache;
-  readonly entityLog: Pick<EntityLog, 'streamFrom' | 'checkRows' | 'attemptsOf'>;
+  readonly entityLog: Pick<EntityLog, 'streamFrom' | 'readAhead' | 'checkRows' | 'attemptsOf'>;
   readonly bufferedEvents: BufferedEvents;
   readonly horizon: MutationHorizon;
   readonly knowledge: RegionKnowledge;
@@ -67,6 +70,9 @@ const unappliedEventsMin = 64;
 
 /** Unapplied events of one entity and actor whose mutation records are read at once. */
 const mutationRecordsMax = 512;
+
+/** Pending events of one entity and actor that are read ahead, although they may still wait for a dependency. */
+const uncertainEventsMax = 3;
 
 /** A batch with so few entities is never too large. Splitting it would write the same states again and again. */
 const unsplitEntitiesMax = 8;
@@ -112,7 +118,7 @@ export class BatchLoader {
         }
       }
       if (state.unapplied.isEmpty) continue;
-      for (const event of likelyReady(one, data)) wanted.push({ data, subject: subjectOf(event) });
+      for (const event of await this.likelyReady(one, data)) wanted.push({ data, subject: subjectOf(event) });
     }
     const hasFewEntities = new Set(wanted.map(({ subject }) => subject.key)).size <= unsplitEntitiesMax;
     const canSplit = work.length > 1 || work.some(({ items }) => middleOf(items) !== undefined);
@@ -120,6 +126,33 @@ export class BatchLoader {
     if ((await this.loadSubjects(wanted, bytesMax)) === 'too-large') return 'too-large';
     await this.readAttempts([...loaded].flatMap(([one, data]) => unreadAttempts(one, data)));
     return loaded;
+  }
+
+  /**
+   * The unapplied events that the items of a batch will probably check or apply.
+   *
+   * After a restart, or in a long backlog, they are not in memory. Only an event shows whether the next one of its entity
+   * is needed too. So they are read in rounds, each for all entities at once, and twice as far as the round before.
+   */
+  private async likelyReady(work: ShardWork, data: BatchData): Promise<readonly Event[]> {
+    const { entityLog, knowledge } = this.parts;
+    const { state } = work.queues;
+    const replayed = [...keysOf(work.items, 'replay')];
+    const keys = [...new Set([...releasedKeys(work), ...replayed])];
+    const stored = storedAfter(work);
+    const find = () => keys.flatMap((key) => releasedBy(stored, state, data, key, knowledge.causal));
+    let runs = find();
+    for (let bytesLeft = this.context.limits.batchBytesMax; bytesLeft > 0; runs = find()) {
+      const unread = runs.flatMap((run) => run.unread ?? []);
+      if (unread.length === 0) break;
+      const { events, bytes } = await entityLog.readAhead(unread, bytesLeft);
+      // The rest is damaged.
+      if (events.every(({ dot }) => data.event(dot))) break;
+      for (const event of events) data.addEvent(event);
+      bytesLeft -= bytes;
+    }
+    const released = runs.flatMap(({ events }) => events);
+    return [...new Set([...released, ...replayed.flatMap((key) => nextOfEntity(state, data, key))])];
   }
 
   /**
@@ -174,6 +207,7 @@ export class BatchLoader {
     data: BatchData,
     { entity, dot }: Pick<Event, 'entity' | 'dot'>,
   ): Promise<void> {
+    await this.readDependent(work, data, { entity, dot });
     const event = data.event(dot);
     if (!event) return;
     const summary = work.queues.state.unapplied.summaryOf(entityKey(entity));
@@ -192,6 +226,38 @@ export class BatchLoader {
     const wanted = [...streams.flat(), ...this.nextPending(work, data)];
     await this.loadSubjects(wanted.map((one) => ({ data, subject: subjectOf(one) })));
     await this.readAttempts(unreadAttempts(work, data));
+  }
+
+  /**
+   * Reads a pending event that is not in memory, and the next ones of its stream, because a causal chain ends their waits
+   * in that order. It also reads the next pending events of their entities, which are checked after them.
+   */
+  private async readDependent(
+    work: ShardWork,
+    data: BatchData,
+    { entity, dot }: Pick<Event, 'entity' | 'dot'>,
+  ): Promise<void> {
+    const { entityLog } = this.parts;
+    const { state } = work.queues;
+    const { batchItemsMax, fetchBytesMax: bytesMax } = this.context.limits;
+    // The log does not have the events of this batch yet.
+    if (!state.unapplied.byDot(entityKey(entity)).has(dotKey(dot))) return;
+    const known = data.event(dot);
+    const events = known ? [known] : [];
+    if (!known) {
+      // A chain can run through all streams. So each begins with its share of a batch, and doubles what it has in memory.
+      let limit = Math.ceil(batchItemsMax / (this.context.identity.shards * state.cursors.size));
+      while (limit < batchItemsMax && data.event({ ...dot, seq: dot.seq - limit })) limit *= 2;
+      const size = { limit, bytesMax };
+      const found = await entityLog.streamFrom({ entity, shard: state.shard }, dot, size);
+      // The decision meets the damage too, and `loadEvents` records it.
+      if (found.kind !== 'events') return;
+      events.push(...found.events.map(({ event }) => event));
+      for (const event of events) data.addEvent(event);
+    }
+    const unread = events.flatMap((event) => unreadAfter(event, state, data));
+    if (unread.length === 0) return;
+    for (const event of (await entityLog.readAhead(unread, bytesMax)).events) data.addEvent(event);
   }
 
   /**
@@ -427,33 +493,67 @@ function unreadAttempts(work: ShardWork, data: BatchData): readonly WantedAttemp
   return wanted;
 }
 
-/** The unapplied events in memory that the items of a batch will probably apply. */
-function likelyReady(work: ShardWork, data: BatchData): readonly Event[] {
-  const { state } = work.queues;
+/** The entities in which a received event of the batch ends a wait. */
+function releasedKeys({ items, queues: { state } }: ShardWork): readonly string[] {
   const arriving = new Map<string, VersionVector>();
-  for (const event of receivedEventsOf(work.items)) {
+  for (const event of receivedEventsOf(items)) {
     const key = entityKey(event.entity);
     if (state.unapplied.has(key)) arriving.set(key, withDot(arriving.get(key) ?? emptyVector, event.dot));
   }
-  const stored = storedAfter(work);
-  return [
-    ...[...arriving].flatMap(([key, last]) =>
-      waitsFor(last, state, key) ? releasedBy(stored, state, data, key) : [],
-    ),
-    ...[...keysOf(work.items, 'replay')].flatMap((key) => nextOfEntity(state, data, key)),
-  ];
+  return [...arriving].flatMap(([key, last]) => (waitsFor(last, state, key) ? key : []));
 }
 
-/** The unapplied events of an entity that had seen only stored events, and the next one of each actor, which is checked too. */
+/** The first pending events of one entity and actor. */
+interface PendingRun {
+  readonly events: readonly Event[];
+  /** The events to read next, if the run has ended at an event that is not in memory. */
+  readonly unread?: EntityEventRange;
+}
+
+/** The pending events of an entity that had seen only stored events, and the next one of each actor, which is checked too. */
 function releasedBy(
   stored: VersionVector,
-  state: ShardState,
+  { shard, unapplied }: ShardState,
   data: BatchData,
   key: string,
-): readonly Event[] {
-  return nextOfEntity(state, data, key).filter((event, at, events) => {
-    const before = events[at - 1];
-    return before?.dot.actor !== event.dot.actor || covers(stored, before.context);
+  causal: RegionKnowledge['causal'],
+): readonly PendingRun[] {
+  const summary = unapplied.summaryOf(key);
+  return [...summary.actors()].map((actor) => {
+    const events: Event[] = [];
+    // The events behind a missing dependency may stay pending, and each batch would then load them again.
+    let isCertain = true;
+    for (const dot of summary.dotsAbove(actor, 0)) {
+      const row = unapplied.byDot(key).get(dotKey(dot));
+      const event = data.event(dot);
+      if (!row || !isAwaited(row)) break;
+      if (!isCertain && events.length >= (event ? mutationRecordsMax : uncertainEventsMax)) break;
+      if (!event) {
+        const range = { entity: row.entity, shard, actor, from: dot.seq, to: seqOf(stored, actor) };
+        return { events, unread: { ...range, limit: Math.max(2, events.length) } };
+      }
+      events.push(event);
+      if (!covers(stored, event.context)) break;
+      isCertain &&= !missingDependency(event.dependencies, causal);
+    }
+    return { events };
+  });
+}
+
+/** The first pending events of each actor that an event of their entity had not seen, as far as they are not in memory. */
+function unreadAfter(
+  { entity, context }: Event,
+  { shard, unapplied }: ShardState,
+  data: BatchData,
+): readonly EntityEventRange[] {
+  const summary = unapplied.summaryOf(entityKey(entity));
+  return [...summary.actors()].flatMap((actor) => {
+    const next: Dot[] = [];
+    for (const dot of summary.dotsAbove(actor, seqOf(context, actor)))
+      if (next.push(dot) === uncertainEventsMax) break;
+    const seqs = next.flatMap((dot) => (data.event(dot) ? [] : dot.seq));
+    if (seqs.length === 0) return [];
+    return { entity, shard, actor, from: Math.min(...seqs), to: Math.max(...seqs), limit: next.length };
   });
 }
 
@@ -464,7 +564,8 @@ function waitsFor(arriving: VersionVector, state: ShardState, key: string): bool
     const [first] = summary.dotsAbove(actor, 0);
     const row = first && state.unapplied.byDot(key).get(dotKey(first));
     const cause = row && causeOf(row);
-    return cause?.kind === 'predecessor' && includes(arriving, cause.dot);
+    if (cause?.kind !== 'predecessor') return false;
+    return includes(arriving, cause.dot) && cause.dot.seq > (state.cursors.get(cause.dot.actor)?.stored ?? 0);
   });
 }
 

@@ -109,7 +109,7 @@ export function joinWaitOf(
         receiver,
       );
     case 'apply':
-      return applyWaitOf(state);
+      return applyWaitOf(state, others);
     // In both steps the database prepares to vote in leader elections again, for which it must know the voters.
     case 'promise':
       return discardedVotersWaitOf(state, memberships) ?? votersWait;
@@ -157,7 +157,7 @@ function discardedVotersWaitOf(
  * Describes the step `apply`. The other regions keep writing, so a join ends only if it catches up soon after their
  * reports. A slow shard can therefore wait although no reported event is missing.
  */
-function applyWaitOf(state: ShardState): Wait {
+function applyWaitOf(state: ShardState, others: readonly string[]): Wait {
   const { shard, joinState, unapplied } = state;
   const next = firstMissing(settledVector(state), requiredVector(joinState));
   if (!next)
@@ -171,8 +171,9 @@ function applyWaitOf(state: ShardState): Wait {
   if (cause?.kind === 'predecessor' || cause?.kind === 'dependency')
     return {
       problem: `${waits}, which needs ${formatDot(cause.dot, cause.kind === 'dependency' ? cause.shard : shard)}`,
-      remedy:
-        'if all regions respond and none knows the database of the needed event, wait: the event is given up after 10 s. Otherwise start its region, or remove that region if it is lost for good. After a fork, follow the runbook atoll-fork',
+      remedy: others.every((region) => joinState.reports.has(region))
+        ? 'wait: another process may still fetch the needed event. If no region knows its database, the event is given up after 10 s. If its region was closed, finish the runbook close-region. After a fork, follow the runbook atoll-fork'
+        : 'if all regions respond and none knows the database of the needed event, wait: the event is given up after 10 s. Otherwise start its region, or remove that region if it is lost for good. After a fork, follow the runbook atoll-fork',
     };
   return {
     problem: cause ? `${waits}, which is pending with the cause '${cause.kind}'` : waits,

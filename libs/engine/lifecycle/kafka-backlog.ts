@@ -21,7 +21,7 @@
  * - A shard has at most one `Reading` per region. A poll for another subject replaces it.
  * - `sinceMillis <= askedMillis`.
  * - The time between two polls is added to at most one cause in `stalledMillis`: the `awaited` one.
- * - Any change of `stored` is progress, and clears `stalledMillis`.
+ * - Any change of `stored` is progress, and clears `stalledMillis`. For a gap or a pause, any backlog that arrives is too.
  */
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
@@ -38,7 +38,7 @@ export interface KafkaBacklogParts {
   readonly receiver: Pick<Receiver, 'deferredStreams' | 'expectDropped'>;
   readonly consumer: Pick<Consumer, 'readAgain' | 'offsetOf'>;
   readonly ownedShards: OwnedShards;
-  readonly waits: Pick<Waits, 'note' | 'noteGivenUp'>;
+  readonly waits: Pick<Waits, 'note' | 'noteGivenUp' | 'hasAdvancedWithin'>;
 }
 
 type Cause = 'unread' | Exclude<DeferredStream['cause'], 'dropped'>;
@@ -172,6 +172,9 @@ export class KafkaBacklog {
     const stored = this.countStored(reading.subject);
     if (stored !== reading.stored) stalledMillis.clear();
     reading.stored = stored;
+    // The stream may wait for its turn to be fetched, or for the events that its pending ones have seen.
+    if (waits.hasAdvancedWithin(passedMillis))
+      for (const cause of ['gap', 'paused'] as const) stalledMillis.delete(cause);
     if (now - reading.sinceMillis < kafkaMillisMin) return false;
     if (this.hasReaderAdvanced(reading, shard)) stalledMillis.delete('unread');
     // This shard is at the start of its own join, and does not read Kafka yet. Kafka works, so this time must not count

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
+import { sleep } from '../ports/clock.js';
 import { PeerUnavailable } from '../ports/peers.js';
 
 const limits = { recordEventsMax: 1, unappliedBytesMax: 1 };
@@ -183,6 +184,35 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
     expect(await likesIn(world, fetcher)).toBe(3);
     expect(await problemsIn(world, fetcher)).toBe('');
   });
+});
+
+it('a removal gives up nothing behind a gap while the backlog of another stream arrives', async () => {
+  const world: MemoryWorld = await MemoryWorld.started({
+    regions: ['us', 'eu', 'ap'],
+    shards: 1,
+    limits: { ...limits, fetchEventsMax: 1 },
+    observe(_, ports) {
+      const fetch = ports.peers.fetch.bind(ports.peers);
+      ports.peers.fetch = async (to, range) => {
+        // The gap closes after the backlog of ap, as if it had to wait for its turn.
+        if (range.actor === 'eu~1' && world.storedOf('us', 'ap', 'likes', 'a') < 40)
+          throw new PeerUnavailable('no response');
+        await sleep(ports.clock, 1_000);
+        return fetch(to, range);
+      };
+      return ports;
+    },
+  });
+  world.loseRecordsTo('us', true);
+  for (let done = 0; done < 40; done += 1) await like(world, 'ap');
+  await writeInEu(world, 1);
+  world.loseRecordsTo('us', false);
+  world.loseRecordsTo('ap', true);
+  await writeInEu(world, 1);
+  await destroyEu(world);
+  await removal.begin(world, ['us', 'ap']);
+  await untilEnded(world, 'us');
+  expect(endIn(world, 'us')).toBe(2);
 });
 
 it('a removal waits at a paused stream for the events that another region stores', async () => {

@@ -1,5 +1,6 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
+import type { StoredEvent } from '@atoll/core/events/event.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -16,8 +17,10 @@ const givenUpSubject = 'events in Kafka';
 
 interface Entry extends Wait {
   readonly subject: string;
-  /** The start of the period in which the entry is reported (monotonic clock). */
-  readonly fromMillis: number;
+  /** `usual`: a wait that is too short to be reported. */
+  readonly kind: 'usual' | 'long' | 'loss';
+  /** The time at which the problem was first noted (monotonic clock). */
+  readonly sinceMillis: number;
   readonly untilMillis: number;
 }
 
@@ -30,15 +33,27 @@ const usualMillisMax = 5_000;
  */
 const notedMillisMax = 15_000;
 const givenUpReportMillis = 3_600_000;
+/** An event that arrives so long after its creation belongs to a backlog. Current writes arrive also while a join is stuck. */
+const backlogAgeMillisMin = 5_000;
+/** The longest pause within a backlog that still arrives. It allows for one fetch that times out. */
+const backlogPauseMillisMax = 10_000;
+const progressLogMillis = 30_000;
 
 /**
  * Warns operators when the join of a new database or the removal of a region is stuck, or has given up events. Each
  * shard notes what it waits for after each attempt. A wait that stays the same for 5 s appears in the status, the log
  * and a metric (PROTOCOL §9).
+ *
+ * The shards share a few fetches and one Kafka consumer, so a shard can wait for hours while others catch up. No wait is
+ * therefore reported while the process stores a backlog.
  */
 export class Waits {
   private readonly entries = new Map<string, Entry>();
   private readonly interval: Interval;
+  /** The time of the last commit with events of a backlog (monotonic clock). */
+  private backlogMillis = -Infinity;
+  private receivedEvents = 0;
+  private progressLoggedMillis = -Infinity;
 
   constructor(private readonly context: Pick<RegionContext, 'clock' | 'telemetry'>) {
     this.interval = new Interval(context.clock, pauseMillis, () => this.report());
@@ -54,6 +69,21 @@ export class Waits {
     this.report();
   }
 
+  /** A commit has stored these events of other databases. */
+  received(events: readonly StoredEvent[]): void {
+    if (events.length === 0) return;
+    const { clock } = this.context;
+    const createdMillisMax = clock.wallMillis() - backlogAgeMillisMin;
+    this.receivedEvents += events.length;
+    if (events.some(({ event }) => event.time.wallMillis <= createdMillisMax))
+      this.backlogMillis = clock.monotonicMillis();
+  }
+
+  /** Whether the process has stored events of a backlog in the last `millis`. */
+  hasAdvancedWithin(millis: number): boolean {
+    return this.context.clock.monotonicMillis() - this.backlogMillis <= millis;
+  }
+
   /**
    * Records what a shard waits for. Call it after each attempt. A wait is reported when its text has not changed for
    * some time, so it should name the next event.
@@ -65,8 +95,9 @@ export class Waits {
     if (!wait) return void this.entries.delete(key);
     const now = this.context.clock.monotonicMillis();
     const known = this.entries.get(key);
-    const fromMillis = known?.problem === wait.problem ? known.fromMillis : now + usualMillisMax;
-    this.entries.set(key, { subject, ...wait, fromMillis, untilMillis: now + notedMillisMax });
+    const sinceMillis = known?.problem === wait.problem ? known.sinceMillis : now;
+    const kind = now - sinceMillis < usualMillisMax ? 'usual' : 'long';
+    this.entries.set(key, { subject, ...wait, kind, sinceMillis, untilMillis: now + notedMillisMax });
   }
 
   /** Warns for an hour that a shard continues without events that only Kafka has. */
@@ -113,7 +144,12 @@ export class Waits {
 
   private reportLoss(key: string, loss: Wait & Pick<Entry, 'subject'>): void {
     const now = this.context.clock.monotonicMillis();
-    this.entries.set(key, { ...loss, fromMillis: now, untilMillis: now + givenUpReportMillis });
+    this.entries.set(key, {
+      ...loss,
+      kind: 'loss',
+      sinceMillis: now,
+      untilMillis: now + givenUpReportMillis,
+    });
     this.report();
   }
 
@@ -122,9 +158,11 @@ export class Waits {
     const { clock, telemetry } = this.context;
     const now = clock.monotonicMillis();
     const groups = new Map<string, { readonly first: Entry; shards: number }>();
+    const isAdvancing = this.hasAdvancedWithin(backlogPauseMillisMax);
     for (const [key, entry] of this.entries) {
       if (now > entry.untilMillis) this.entries.delete(key);
-      else if (now >= entry.fromMillis)
+      else if (isAdvancing && entry.kind !== 'loss') this.logProgress(entry.subject, now);
+      else if (entry.kind !== 'usual')
         getOrPut(groups, `${entry.subject}\n${entry.remedy}`, () => ({ first: entry, shards: 0 })).shards +=
           1;
     }
@@ -135,5 +173,12 @@ export class Waits {
       remedy,
     }));
     telemetry.report('joins and removals', problems);
+  }
+
+  private logProgress(subject: string, nowMillis: number): void {
+    if (nowMillis - this.progressLoggedMillis < progressLogMillis) return;
+    this.progressLoggedMillis = nowMillis;
+    const { receivedEvents } = this;
+    this.context.telemetry.log('info', 'a join or a removal advances', { subject, receivedEvents });
   }
 }

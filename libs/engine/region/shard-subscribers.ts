@@ -3,6 +3,7 @@ import { entityKey } from '@atoll/core/events/event.js';
 import type { DependencyWatch } from '../anti-entropy/dependency-watch.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { Joining } from '../lifecycle/joining.js';
+import type { Waits } from '../lifecycle/waits.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { TypeMover } from '../consensus/type-mover.js';
 import type { Bookkeeping } from '../escrow/bookkeeping.js';
@@ -45,6 +46,7 @@ export interface ShardSubscribersParts {
   readonly bookkeeping: Bookkeeping;
   readonly leaders: LeaderTracker;
   readonly joining: Pick<Joining, 'acquired'>;
+  readonly waits: Pick<Waits, 'received'>;
   readonly typeMover: TypeMover;
   readonly followedEvents: FeedEventCache;
 }
@@ -90,6 +92,7 @@ export class ShardSubscribers implements ShardListener {
     this.parts.dependencies.committed(state, unapplied);
     this.parts.dependencies.received(state, received);
     this.parts.dependencies.created(state, own);
+    this.parts.waits.received(received);
     // An erasure also covers the quarantined events of its entity, so they can be applied now.
     for (const entity of erased) this.parts.workQueue.replay(state.shard, entity);
     this.parts.bookkeeping.committed(state.shard, changed);

@@ -1,4 +1,5 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import type { Limits } from '../ports/limits.js';
 import { Signal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
@@ -25,6 +26,10 @@ export interface MissingRange {
   isFetching: boolean;
   /** True if a request waits for events of the shard. */
   isRequested: boolean;
+  /** The events that the last fetched page needs. Absent if less than a page is left, which is fetched without a pause. */
+  needs?: Dependencies | undefined;
+  /** The time of the last fetch, if it has brought no event (monotonic clock). */
+  failedMillis?: number | undefined;
 }
 
 /** How long the reports of a region are ignored after it has not delivered: at first, and at most. The time doubles. */
@@ -67,6 +72,10 @@ export class MissingRanges {
     const requested = new Set(this.requested);
     this.requested.clear();
     return requested;
+  }
+
+  rangeOf(shard: number, actor: Actor): MissingRange | undefined {
+    return this.byStream.get(streamKey(shard, actor));
   }
 
   /** Records that `region` claims to store the stream up to `upTo`, while this region needs `nextSeq`. */

@@ -189,6 +189,7 @@ export class Receiver {
    * @param upTo the last event that a region is known to store. A longer range of an earlier database is dropped whole, because
    *   its first part has no proof
    * @param isRequested a request waits for the events, so the fetch has not waited for Kafka
+   * @returns the authentic events, or none if the range was dropped
    */
   async receiveFetched(
     shard: number,
@@ -196,18 +197,18 @@ export class Receiver {
     { events, proof }: ProvenEvents,
     upTo = Infinity,
     isRequested = false,
-  ): Promise<void> {
+  ): Promise<readonly StoredEvent[]> {
     const { telemetry } = this.context;
     const { workQueue } = this.parts;
-    if (this.isPaused(shard, actor)) return void this.reject('too_many_unapplied');
+    if (this.isPaused(shard, actor)) return this.reject('too_many_unapplied');
     /** Rejects an event. The region would send the same bytes again, so the stream is blocked if this is its next event. */
     const reject = (prev: string | undefined): void => {
       this.reject('malformed');
       if (prev === undefined || prev === this.headHash(shard, actor)) this.block(shard, actor);
     };
     const proven = this.decodeProven(events, proof, regionOf(actor), reject);
-    if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
-    if (this.reportForkWithBuffer(proven)) return;
+    if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return [];
+    if (this.reportForkWithBuffer(proven)) return [];
     for (const stored of proven) {
       if (this.isLost(shard, stored.event.dot)) break;
       if (stored.event.shard !== shard) this.reject('malformed');
@@ -219,6 +220,7 @@ export class Receiver {
       }
     }
     await workQueue.untilRoom();
+    return proven;
   }
 
   /**

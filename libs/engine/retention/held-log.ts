@@ -6,13 +6,17 @@ import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { Telemetry } from '../ports/telemetry.js';
 
 const remedies = {
-  region: 'Bring the region back, or give it up with atoll region remove',
+  region: 'Wait until the region has caught up. atoll status shows how far it is behind',
   quarantine: 'Resolve the quarantined events',
   release: 'Deploy the later release of Atoll again',
   damage: 'Run atoll verify --deep, and repair what it names',
   replay: 'Look at the error in the log of the process',
   database: 'Repair the row if one is named, or look at the log of Postgres',
 };
+
+/** The remedy for a region that sends no heartbeats. */
+export const absenceRemedy =
+  'If the region bootstraps a new database, wait. Otherwise bring it back, or give it up with atoll region remove';
 
 /** A reason why old events of a shard are not compacted. */
 export interface Hold {
@@ -21,6 +25,8 @@ export interface Hold {
   readonly detail: string;
   /** The number of stored events that wait for compaction because of this hold. */
   readonly events: number;
+  /** Replaces the usual remedy of the cause. */
+  readonly remedy?: string;
 }
 
 /** The estimated size of an average event in Postgres, with its indexes. */
@@ -36,7 +42,7 @@ export function reportHolds(telemetry: Telemetry, holds: readonly Hold[]): void 
     const [first] = ofCause;
     if (!first) continue;
     const problem = `The log is held, with about ${Math.ceil(bytes / 1e6)} MB: ${first.detail}`;
-    problems.push({ subject: 'retention', severity: 'warning', problem, remedy });
+    problems.push({ subject: 'retention', severity: 'warning', problem, remedy: first.remedy ?? remedy });
   }
   telemetry.report('retention', problems);
 }

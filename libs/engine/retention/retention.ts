@@ -28,13 +28,13 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 import type { BaseSnapshots } from './base-snapshots.js';
 import type { Erasures } from './erasures.js';
-import { reportHolds, type Hold } from './held-log.js';
+import { absenceRemedy, reportHolds, type Hold } from './held-log.js';
 import type { RestartRecords } from './restart-records.js';
 import { ownerOf, type CompactionTarget, type Watermarks } from './watermarks.js';
 
 export interface RetentionParts {
   readonly ownedShards: OwnedShards;
-  readonly peerTracker: Pick<PeerTracker, 'awayRegion' | 'stable'>;
+  readonly peerTracker: Pick<PeerTracker, 'awayRegion' | 'isAlive' | 'stable'>;
   readonly watermarks: Watermarks;
   readonly baseSnapshots: BaseSnapshots;
   readonly erasures: Erasures;
@@ -186,7 +186,9 @@ export class Retention {
     if (unapplied.quarantined > 0)
       return [{ cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events }];
     const away = peerTracker.awayRegion(state);
-    if (away !== undefined) return [{ cause: 'region', detail: `region ${away} is away or joins`, events }];
+    if (away !== undefined && !peerTracker.isAlive(away))
+      return [{ cause: 'region', detail: `region ${away} is away`, events, remedy: absenceRemedy }];
+    if (away !== undefined) return [{ cause: 'region', detail: `region ${away} joins or starts`, events }];
     if (!covers(peerTracker.stable(shard), cursors))
       return [{ cause: 'region', detail: `a region has not applied all events of shard ${shard}`, events }];
     // A short wait is normal after each start of Postgres.

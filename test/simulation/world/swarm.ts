@@ -63,7 +63,7 @@ const featureShares = {
   patches: 0.6,
   // All types have public topics, and commands name events.
   publishing: 0.4,
-  // The reorder buffer has no room, so each early event is dropped.
+  // The reorder buffer has no room, so each early event is dropped. Pending events are read from the log, and fetches are short.
   fullBuffers: 0.2,
 } as const;
 
@@ -178,7 +178,12 @@ export function drawSwarm(random: SeededRandom): Swarm {
     limits: {
       verificationStepEventsMax: 20,
       ...(has('patches') && { largeEntityBytes: 150 }),
-      ...(has('fullBuffers') && { reorderBufferBytesMax: 0 }),
+      ...(has('fullBuffers') && {
+        reorderBufferBytesMax: 0,
+        bufferedEventsBytesMax: 0,
+        fetchEventsMax: 8,
+        recordEventsMax: 8,
+      }),
     },
     features: kept,
     has,

@@ -193,3 +193,15 @@ it('gives up a removed source, although a region with an empty database does not
   await world.run(world.region('us').removalAdmin.remove('ap', { apply: true, waitMillis: 15_000 }));
   await world.clock.until(() => progressOf(world)?.source === 'us~1', 'eu copies the database of us');
 });
+
+it('offers the removal of its source only after the steps have failed for a minute', async () => {
+  const { world } = await afterCompaction();
+  await loseDatabase(world);
+  await untilTables(world);
+  world.changedResponses.set('ap', () => encodeResponse({ kind: 'snapshot-closed' }, testHashing));
+  const message = (): string => world.region('eu').lifecycle.rejection?.message ?? '';
+  await world.clock.until(() => message().includes('has failed'), 'a step has failed');
+  expect(message()).not.toContain('region remove');
+  await world.clock.advance(62_000);
+  expect(message()).toContain('atoll region remove ap');
+});

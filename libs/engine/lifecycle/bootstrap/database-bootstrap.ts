@@ -59,6 +59,8 @@ const pageMillisMax = 45_000;
 const questionMillisMax = 2_000;
 /** A process takes over when no other one has stored a step for so many leases. */
 const idleLeases = 3;
+/** After failures for so long, the status offers the removal of the source. A restart of the source takes less. */
+const stalledMillis = 60_000;
 
 /**
  * Runs in every process of the region. The process that has stored the last step does the next one, and the others
@@ -70,6 +72,8 @@ export class DatabaseBootstrap {
   /** The number of stored steps, and from when on this process may do the next one (monotonic clock). */
   private turn = { steps: 0, fromMillis: -Infinity };
   private problem: string | undefined;
+  /** The time of the first failure since the last stored step (monotonic clock). */
+  private failedMillis = 0;
   private sourcesTried = 0;
 
   constructor(private readonly parts: DatabaseBootstrapParts) {}
@@ -110,6 +114,7 @@ export class DatabaseBootstrap {
         if (!isTransient(error)) throw error;
         if (error.message !== this.problem)
           telemetry.log('warn', 'a step of the bootstrap has failed', { error });
+        if (this.problem === undefined) this.failedMillis = clock.monotonicMillis();
         this.problem = error.message;
       }
       await this.stopped.wait(clock, timing.leaseMillis / 3);
@@ -128,7 +133,9 @@ export class DatabaseBootstrap {
       this.turn = { steps, fromMillis: clock.monotonicMillis() + idleLeases * timing.leaseMillis };
       this.problem = undefined;
     }
-    lifecycle.note({ kind: 'bootstrapping', bootstrap: { progress, problem: this.problem } });
+    const { problem } = this;
+    const isStalled = problem !== undefined && clock.monotonicMillis() - this.failedMillis >= stalledMillis;
+    lifecycle.note({ kind: 'bootstrapping', bootstrap: { progress, problem, isStalled } });
     if (clock.monotonicMillis() < this.turn.fromMillis) return false;
     if (progress.stage.name === 'complete') return this.finish(steps, progress);
     const step = await this.nextStep(progress, progress.stage);
