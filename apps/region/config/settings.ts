@@ -377,7 +377,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(publicKeys),
     description:
-      'Public key of every region, including the local region. To change a key, first add the new one to the list of that region, in all regions. Remove the old one only when no region needs events from before the change',
+      'Public key of every region, including the local region. To change a key, first add the new one to the list of that region, in all regions. Keep the old one unless it has leaked. It verifies the events from before the change, which a lost region needs to fill an empty database. Without it, that region needs a clone',
   },
   kafkaDriver: {
     env: 'ATOLL_KAFKA_DRIVER',

@@ -51,8 +51,8 @@ export function fetchWaitOf(
       return { problem: `${waits}, but its stream is blocked here`, remedy: blockRemedy };
     if (receiver.isUnprovenIn(region, shard, next))
       return {
-        problem: `${waits} without the signature of ${regionOf(next.actor)}, and so cannot pass on`,
-        remedy: `keep this database, and start the region with a clone of the database of ${region} (ATOLL_CLONE_OF=${region}), as the runbook database-lost describes`,
+        problem: `${waits} without the signature of ${regionOf(next.actor)}, so ${region} cannot send it`,
+        remedy: `the waiting region needs a clone of the database of ${region} (ATOLL_CLONE_OF=${region}). First read the runbook unfinished-operation`,
       };
     if (receiver.isPaused(shard, next.actor))
       return {

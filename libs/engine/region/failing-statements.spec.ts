@@ -113,3 +113,12 @@ it.each([
   await world.clock.until(() => positions.length >= 2, 'the scan has continued');
   expect(positions.slice(0, 2)).toEqual(['1', '1']);
 });
+
+it('TTL still deletes the entities before a page that always fails', async () => {
+  const { world, write, database } = await start('entities', 'listEntities', (_, after) => after !== '');
+  await write('first', 'z');
+  await world.clock.advance(historyMillis);
+  await write('first', 'a');
+  await world.clock.advance(historyMillis);
+  expect(database.entities.get('first/a')?.value).toBeNull();
+});

@@ -8,7 +8,8 @@ import { PeerUnavailable } from '../ports/peers.js';
 /** eu has written once, and us `count` times. No Kafka cluster has these events any more. */
 async function written(count: number, options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
   const { regions = ['us', 'eu'] } = options;
-  const limits = { fetchEventsMax: 16 };
+  // As with the default limits, a Kafka record fits into a fetch. Only its last event has a proof.
+  const limits = { fetchEventsMax: 16, recordEventsMax: 16 };
   const world = await MemoryWorld.started({ regions, shards: 1, hasGuards: true, limits, ...options });
   await like(world, 'eu');
   for (let done = 0; done < count; done += 1) await like(world, 'us');
@@ -61,6 +62,19 @@ describe('a clone of the database of us', () => {
     await join(world, world.cloneDatabase('us', 'eu'));
     await join(world, world.emptyDatabase('us'));
     expect(await likesIn(world, 'us')).toBe(204);
+  });
+
+  it('rebuilds us from an old backup that has the events of two databases of us', async () => {
+    const world = await written(103);
+    await join(world, world.cloneDatabase('eu', 'us'));
+    for (let done = 0; done < 71; done += 1) await like(world, 'us');
+    const clone = world.cloneDatabase('us', 'eu');
+    for (let done = 0; done < 30; done += 1) await like(world, 'us');
+    await world.clock.advance(2_000);
+    for (const region of ['us', 'eu']) emptyCluster(world.clusters.cluster(region));
+    await join(world, clone);
+    await join(world, world.emptyDatabase('us'));
+    expect(await likesIn(world, 'us')).toBe(1 + 103 + 71 + 30);
   });
 
   it('does not serve before it has the last signature, and says so', async () => {

@@ -32,6 +32,8 @@ export interface ExpiryParts {
 interface Scan {
   /** In monotonic milliseconds. */
   readonly startedAtMillis: number;
+  /** The time of the last finished page, or of the start. */
+  advancedAtMillis: number;
   /** The events that were old at the start, for each shard of this scan. */
   readonly oldEvents: Map<number, VersionVector>;
   /** The id after which the next page begins. */
@@ -83,8 +85,11 @@ export class Expiry {
   }
 
   private async scan(type: EntityType): Promise<void> {
-    const { log } = this.context;
-    const scan = this.unfinishedScans.get(type.name) ?? (await this.newScan(type));
+    const { clock, log } = this.context;
+    const unfinished = this.unfinishedScans.get(type.name);
+    // A page may fail for ever. The entities before it must still expire, so a scan that is stuck for a day begins again.
+    const scan =
+      unfinished && !this.isDayOld(unfinished.advancedAtMillis) ? unfinished : await this.newScan(type);
     const { oldEvents, startedAtMillis } = scan;
     this.unfinishedScans.set(type.name, scan);
     // Nothing can be deleted in such a shard. It stays due, and gets a later scan.
@@ -98,6 +103,7 @@ export class Expiry {
       );
       if (areDone.includes(false)) scan.retryAfter ??= scan.after;
       scan.after = last.entity.id;
+      scan.advancedAtMillis = clock.monotonicMillis();
     }
     // The retries end after a day, because the entities before them have aged too.
     if (scan.retryAfter !== undefined && !this.isDayOld(startedAtMillis)) {
@@ -117,7 +123,13 @@ export class Expiry {
     const shards = this.parts.ownedShards.numbers().filter((shard) => this.freshRegions(shard));
     const oldEvents = await this.readOldEvents(type, shards.some(isDue) ? shards : []);
     if (![...oldEvents.keys()].some(isDue)) oldEvents.clear();
-    return { startedAtMillis, oldEvents, after: '', retryAfter: undefined };
+    return {
+      startedAtMillis,
+      advancedAtMillis: startedAtMillis,
+      oldEvents,
+      after: '',
+      retryAfter: undefined,
+    };
   }
 
   private isDayOld(millis: number): boolean {
