@@ -86,7 +86,11 @@ it.each([
   await write('cart');
   isSlow = true;
   await world.clock.advance(lastingMillis);
-  expect(failing()).toEqual([expect.stringMatching(`^the job '${job}' keeps failing.*: statement timeout$`)]);
+  // Each comparison of rows also refreshes the catalog.
+  const jobs = job === 'catalog refresh' ? [job, 'verification'] : [job];
+  expect(failing()).toEqual(
+    jobs.map((name) => expect.stringMatching(`^the job '${name}' keeps failing.*: statement timeout$`)),
+  );
   isSlow = false;
   await world.clock.advance(6_000);
   expect(failing()).toEqual([]);

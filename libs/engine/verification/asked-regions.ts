@@ -53,6 +53,8 @@ const catchUpPauseMillis = 200;
 export class AskedRegions {
   /** The reasons why regions were left out. */
   readonly failures: string[] = [];
+  /** The error for which this region itself was left out. */
+  ownError: Error | undefined;
   /** The events that all responding regions have applied, by shard. The state of an entity at this cut never changes. */
   private cut: readonly VersionVector[] = [];
   private responding: readonly string[];
@@ -139,14 +141,15 @@ export class AskedRegions {
     const { requests, serve, peerTracker } = this.parts;
     const millisMax = request.kind === 'applied' ? cursorsMillisMax : responseMillisMax;
     const askOne = async (region: string): Promise<[string, ResponseTo<R['kind']>][]> => {
+      const isOwn = region === this.context.identity.region;
       try {
-        const isOwn = region === this.context.identity.region;
         if (!isOwn && peerTracker.silentMillis(region) > silentMillisMax)
           throw new PeerUnavailable(`${region} is silent`);
         const response = await (isOwn ? serve(request) : requests.send(region, request, millisMax));
         return [[region, response]];
       } catch (error) {
         if (!isTransient(error)) throw error;
+        if (isOwn) this.ownError = error;
         const reason = error instanceof PeerUnavailable ? 'it does not respond' : error.message;
         this.failures.push(`${region} was not compared: ${reason}`);
         this.responding = this.responding.filter((other) => other !== region);

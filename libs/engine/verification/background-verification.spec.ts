@@ -1,9 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
+import { emptyCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
-import { removeIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { like, removeIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { damages, type DamageKind } from '@atoll/test/simulation/verification/damage.js';
 import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
+import { LogUnavailable } from '../ports/event-log.js';
 import { decodeResults, storedResults, withFindings } from './stored-results.js';
 import { newRun } from './verification-runs.js';
 
@@ -66,8 +70,13 @@ const recordOf = (world: MemoryWorld, name: string) =>
 async function nextRun(world: MemoryWorld) {
   const ended = () => /"endedMillis":\d+/.exec(recordOf(world, 'results'))?.[0];
   const before = ended();
-  expect(await world.clock.runUntil(() => ended() !== before, 600_000), 'a run ends').toBe(true);
+  expect(await world.clock.runUntil(() => (ended() ?? before) !== before, 600_000), 'a run ends').toBe(true);
   return resultsOf(world);
+}
+
+async function compact(world: MemoryWorld): Promise<void> {
+  for (const database of world.databases.values())
+    await compactAppliedEvents(new MemoryEventLog(database), 'likes');
 }
 
 describe('the background verification', () => {
@@ -103,7 +112,6 @@ describe('the background verification', () => {
   it.each([
     ['a restart', (world: MemoryWorld) => world.restart('us'), []],
     ['a handover', (world: MemoryWorld) => world.run(world.region('us').stop()), ['us']],
-    ['a restore', (world: MemoryWorld) => returnTo(world, snapshotOf(world, 'us')), []],
   ])(
     'continues after %s, and leaves later events to the next run',
     async (_name, interrupt, regionsWithTwoProcesses) => {
@@ -121,6 +129,98 @@ describe('the background verification', () => {
       expect(read.events).toBe(104);
     },
   );
+
+  it('compares all rows of a restored database, although its backup had compared some', async () => {
+    const { world } = await worldWith(['a'], { ...inBackground, ...twoTypes });
+    await world.clock.until(() => recordOf(world, 'background').includes('"more"'), 'likes is compared');
+    damage(world, 'us', 'a', 'state changed');
+    await returnTo(world, snapshotOf(world, 'us'));
+    expect((await nextRun(world)).differences).toEqual({ ...none, row: 1 });
+  });
+
+  it('of a clone reads no event that its source has checked', async () => {
+    const timing = new Map([
+      ['eu', { verifyMillis: 2_000 }],
+      ['us', { verifyMillis: 10_000 }],
+    ]);
+    const { world, read } = await worldWith(repeated('a', 20), { timing });
+    const { verificationRecords } = world.databases.get('eu')!;
+    await world.clock.until(() => verificationRecords.has('results'), 'eu has verified');
+    timing.delete('eu');
+    await world.restart('eu');
+    await write(world, ['b', 'c']);
+    read.events = 0;
+    await world.restore('us', world.cloneDatabase('eu', 'us').withActor('us~9', ['us~1']));
+    expect(await nextRun(world)).toMatchObject({
+      last: { isComplete: true, entities: 3 },
+      differences: none,
+    });
+    expect(read.events).toBe(2);
+  });
+
+  it('takes a compaction between its steps for no damage', async () => {
+    const limits = { verificationStepEventsMax: 5 };
+    const { world } = await worldWith(repeated('a', 20), { ...inBackground, limits });
+    await world.clock.until(() => recordOf(world, 'background').includes('new-events'), 'a step is saved');
+    await compact(world);
+    expect(await nextRun(world)).toMatchObject({ last: { isComplete: true }, differences: none });
+    await write(world, ['b']);
+    damage(world, 'us', 'b', 'event deleted');
+    expect((await nextRun(world)).differences).toEqual({ ...none, log: 1 });
+  });
+
+  it('of a bootstrapped database continues after the events that its source has checked', async () => {
+    const timing = new Map(['us', 'eu', 'ap'].map((region) => [region, { verifyMillis: 2_000 }]));
+    const { world } = await worldWith(['a', 'a'], { timing, hasGuards: true });
+    const reaches = (state: string) =>
+      world.clock.until(() => world.region('us').lifecycle.standing.state === state, `us is ${state}`);
+    await like(world, 'us');
+    await nextRun(world);
+    await compact(world);
+    emptyCluster(world.clusters.cluster('us'));
+    await write(world, ['b']);
+    await nextRun(world);
+    await world.restore('us', world.emptyDatabase('us'));
+    await reaches('stopped');
+    expect((await world.run(world.guarded('us').join(true))).reason).toContain('bootstraps');
+    await reaches('serving');
+    await write(world, ['c']);
+    for (const id of ['b', 'c']) damage(world, 'us', id, 'event changed');
+    expect(await nextRun(world)).toMatchObject({
+      last: { isComplete: true },
+      findings: [{ entity: { id: 'c' } }],
+    });
+  });
+
+  it('is a failing job while its own database cannot read the rows of a type', async () => {
+    let isDamaged = true;
+    const observe: MemoryWorldOptions['observe'] = (region, ports) => {
+      const { verification } = ports.log;
+      const entityRows = verification.entityRows.bind(verification);
+      verification.entityRows = (name, ...rest) =>
+        isDamaged && region === 'us' && name === 'likes'
+          ? Promise.reject(new LogUnavailable('invalid page'))
+          : entityRows(name, ...rest);
+      return ports;
+    };
+    const { world } = await worldWith(['a'], {
+      ...inBackground,
+      ...twoTypes,
+      regions: ['us', 'eu'],
+      observe,
+    });
+    const problems = () =>
+      world.telemetry
+        .get('us')!
+        .problems()
+        .map(({ problem }) => problem);
+    await world.clock.advance(70_000);
+    expect(problems()).toEqual(["the job 'verification' keeps failing for likes: invalid page"]);
+    expect((await nextRun(world)).last?.isComplete).toBe(false);
+    isDamaged = false;
+    await nextRun(world);
+    expect(problems()).toEqual([]);
+  });
 
   it('returns to damaged events for which it had no room', async () => {
     const { world } = await worldWith(['a', 'b'], inBackground);
@@ -159,7 +259,7 @@ describe('the background verification', () => {
       };
       world.databases
         .get('us')!
-        .verificationRecords.set('background', JSON.stringify({ checked: [[], []], active }));
+        .verificationRecords.set('background', JSON.stringify({ actor: 'us~1', checked: [[], []], active }));
       // Only a new run waits for 15 minutes after a start.
       await world.clock.advance(61_000);
       expect(recordOf(world, 'background')).toContain(`"isComplete":${isWaiting}`);
@@ -177,6 +277,7 @@ describe('the background verification', () => {
     expect(await reportsProgress()).toBe(true);
     world.links.isolate('ap', ['us', 'eu']);
     expect(await reportsProgress()).toBe(false);
+    expect(world.telemetry.get('us')!.messages.has('the verification waits, and repeats a step')).toBe(true);
     world.links.healAll();
     expect([await reportsProgress(), await reportsProgress()]).toEqual([false, true]);
   });

@@ -1,4 +1,5 @@
-import { count, flag, object, optional, type TypeOf } from '@atoll/core/encoding/codec.js';
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import { count, flag, object, optional, text, type TypeOf } from '@atoll/core/encoding/codec.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
@@ -38,6 +39,8 @@ const activeRun = object({
 type ActiveRun = TypeOf<typeof activeRun>;
 
 const backgroundState = object({
+  /** The database that has stored the state. A clone or a restored database has another actor. */
+  actor: text(200),
   /** The events that earlier runs have checked. */
   checked: cut,
   previous: optional(object({ endedMillis: count(), isComplete: flag })),
@@ -47,6 +50,15 @@ const backgroundState = object({
 type BackgroundState = TypeOf<typeof backgroundState>;
 
 /**
+ * The state of the database with this actor. After a clone, a bootstrap or a restore, only the checked events remain.
+ * A new run begins, because the stored one has compared the rows of another database, perhaps weeks ago.
+ */
+function decodeState(json: string | undefined, actor: Actor): BackgroundState {
+  const stored = decodeOrNothing(backgroundState, json);
+  return stored?.actor === actor ? stored : { actor, checked: stored?.checked ?? [] };
+}
+
+/**
  * Compares the regions periodically, so that damage in rarely read data is found while another region can still repair
  * it.
  *
@@ -54,7 +66,7 @@ type BackgroundState = TypeOf<typeof backgroundState>;
  * compares the rows of all regions. It pauses between its steps, and never repairs.
  *
  * A run can take days. Only the owner of shard 0 takes steps, and the database has the state, so the next owner
- * continues. That state refers to no key, process or region: it stays true in a clone and in a restored backup.
+ * continues.
  */
 export class BackgroundVerification implements Runnable {
   private readonly wake = new Signal();
@@ -104,11 +116,11 @@ export class BackgroundVerification implements Runnable {
    * @returns whether a further step should follow soon
    */
   private async advance(results: VerificationResults, mayBegin: boolean): Promise<boolean> {
-    const { log, timing } = this.context;
+    const { log, timing, identity } = this.context;
     const { ownedShards, lifecycle } = this.parts;
     if (timing.verifyMillis === 0 || !ownedShards.stateOf(0) || lifecycle.rejection) return false;
     const record = await log.verification.verificationRecord('background');
-    const before = decodeOrNothing(backgroundState, record) ?? { checked: [] };
+    const before = decodeState(record, identity.actor);
     if (!before.active && !(mayBegin && this.isDue(before, results))) return false;
     const active = before.active ?? (await this.begin());
     const after = await this.step(before, active);
@@ -144,7 +156,8 @@ export class BackgroundVerification implements Runnable {
     const { runs } = this.parts;
     const { beganMillis, upTo } = active;
     const request = { isDeep: false, newEvents: { above: state.checked, upTo } };
-    const { run, findings, skipped, isFull } = await runs.advance(request, active.run);
+    const { run, findings, skipped, isFull, regions } = await runs.advance(request, active.run);
+    this.noteOwnResult(active, regions.ownError);
     const nowMillis = Math.round(clock.wallMillis());
     const { skipsSinceMillis = nowMillis } = active;
     const hasSkipped = skipped.length > 0;
@@ -153,6 +166,8 @@ export class BackgroundVerification implements Runnable {
     if (!mustRepeat || active.skipsSinceMillis === undefined)
       for (const finding of findings)
         telemetry.log('error', 'the verification has found a difference', { ...finding });
+    if (mustRepeat && active.skipsSinceMillis === undefined)
+      telemetry.log('warn', 'the verification waits, and repeats a step', { reason: skipped[0] });
     if (mustRepeat) return { ...state, active: { ...active, skipsSinceMillis } };
     if (hasSkipped) telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
     // This gauge holds back the alert during a long run. Runs that all skip something near their end must not do that.
@@ -169,7 +184,18 @@ export class BackgroundVerification implements Runnable {
     await runs.finish(request, run);
     const seconds = Math.round((nowMillis - beganMillis) / 1_000);
     telemetry.log('info', 'the background verification has ended', { entities: run.entities, seconds });
-    return { checked, previous: { endedMillis: nowMillis, isComplete: run.isComplete } };
+    return { actor: state.actor, checked, previous: { endedMillis: nowMillis, isComplete: run.isComplete } };
+  }
+
+  /**
+   * A step does not throw if this region cannot read its rows, for example after a checksum error of Postgres. The run
+   * skips the type, and continues with the next. The job has still failed for that type.
+   */
+  private noteOwnResult({ run: { position } }: ActiveRun, error: Error | undefined): void {
+    const { jobs } = this.context;
+    if (position?.kind !== 'entities') return;
+    if (error) jobs.failed('verification', error, position.type);
+    else jobs.succeeded('verification', position.type);
   }
 
   /**

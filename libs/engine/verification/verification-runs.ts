@@ -49,7 +49,7 @@ interface TakenStep extends Pick<VerificationStep, 'findings' | 'skipped'> {
   readonly run: Run;
   /** Whether the run has ended early, because it has too many findings. */
   readonly isFull: boolean;
-  readonly regions: readonly string[];
+  readonly regions: Pick<AskedRegions, 'all' | 'ownError'>;
 }
 
 export interface VerificationRunsParts extends AskedRegionsParts {
@@ -103,7 +103,7 @@ export class VerificationRuns {
       entities: before.entities + comparison.entities,
       isComplete: before.isComplete && skipped.length === 0,
     };
-    return { run, findings, skipped, isFull, regions: regions.all };
+    return { run, findings, skipped, isFull, regions };
   }
 
   /** Stores the outcome of a run of all types. */
@@ -159,8 +159,8 @@ export class VerificationRuns {
         if (isAfter(at.from, { shard, actor, seq: stored })) done += stored;
         else if (isAfter(at.from, { shard, actor, seq: 1 })) done += at.from.seq - 1;
       }
-    done += perRegion * regions.filter((region) => region < at.region).length;
-    return { unit: 'events', done, total: perRegion * regions.length };
+    done += perRegion * regions.all.filter((region) => region < at.region).length;
+    return { unit: 'events', done, total: perRegion * regions.all.length };
   }
 
   /** @returns whether there was room for all findings */
