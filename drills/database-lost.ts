@@ -13,7 +13,7 @@ const filled = new FilledReads(entities);
 export default drill('The database of eu is lost', {
   ...shopUnderLoad,
   load: { ...shopUnderLoad.load, 'reads of old entities': filled.read },
-  prepare: (atoll) => fill(atoll, 'us', entities),
+  prepare: (atoll, report) => fill(atoll, 'us', entities, report),
   steps: {
     'the database is empty': async (atoll) => {
       await atoll.eraseDatabase('eu');

@@ -1,5 +1,5 @@
 import { connectAtoll } from '@atoll/client';
-import type { ConnectedAtoll, Operation } from '@atoll/testing';
+import type { ConnectedAtoll, Operation, ReportProgress } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 
 const changesPerRequest = 500;
@@ -10,6 +10,7 @@ export async function fill(
   atoll: Pick<ConnectedAtoll, 'regions' | 'token' | 'converged'>,
   region: string,
   entities: number,
+  report?: ReportProgress,
 ): Promise<void> {
   const client = connectAtoll<typeof shop>({
     regions: { [region]: atoll.regions[region]! },
@@ -17,6 +18,10 @@ export async function fill(
     token: atoll.token,
   });
   let created = 0;
+  let done = 0;
+  const reportDone = () =>
+    report?.({ text: `${done} of ${entities} entities written`, done, total: entities });
+  reportDone();
   const send = async (): Promise<void> => {
     while (created < entities) {
       const first = created;
@@ -29,6 +34,8 @@ export async function fill(
         })),
       );
       for (const outcome of outcomes) if (!outcome.ok) throw outcome.error;
+      done += outcomes.length;
+      reportDone();
     }
   };
   await Promise.all(Array.from({ length: requestsMax }, send));

@@ -21,7 +21,7 @@ import { lockPaths, portBaseDefault } from './ports.js';
 /** The file in a stack's run directory from which other processes learn its addresses. */
 const descriptorFile = 'stack.json';
 
-type Method = 'kill' | 'start' | 'pid' | 'grpcTarget' | 'link' | keyof DatabaseFaults;
+type Method = 'kill' | 'start' | 'pid' | 'grpcTarget' | 'link' | 'cloneDatabase' | keyof DatabaseFaults;
 
 const linkMethods = new Set(['setDelay', 'setBandwidth', 'cut', 'heal', 'reset', 'status']);
 
@@ -32,7 +32,14 @@ async function execute(stack: RunningStack, { method, args }: Call): Promise<unk
     const control = stack.link(from, to)[name] as (...given: unknown[]) => Promise<unknown>;
     return control(...rest);
   }
-  const controls: readonly string[] = ['kill', 'start', 'pid', 'grpcTarget', ...databaseFaults];
+  const controls: readonly string[] = [
+    'kill',
+    'start',
+    'pid',
+    'grpcTarget',
+    'cloneDatabase',
+    ...databaseFaults,
+  ];
   const control = controls.includes(method)
     ? ((stack as Partial<DevStack>)[method as keyof DevStack] as (
         ...given: readonly unknown[]
@@ -94,6 +101,7 @@ export function attachStack(descriptor: StackDescriptor): DevStack {
     kill: (region, part) => run('kill', region, part),
     start: (region, part) => run('start', region, part),
     ...databaseFaultsBy((fault, region) => run(fault, region)),
+    cloneDatabase: (region, source) => run('cloneDatabase', region, source),
     pid: async (region, part) => (await request('pid', region, part)) as number | undefined,
     grpcTarget: (region, port) => run('grpcTarget', region, port),
   };

@@ -101,6 +101,8 @@ export interface DevStack extends RunningStack, DatabaseFaults {
   kill(region: string, part: StackPart): Promise<void>;
   /** Starts a killed server again with the same data and port, and waits until it is ready. Ignored if it runs. */
   start(region: string, part: StackPart): Promise<void>;
+  /** Replaces the Postgres of a region by a `pg_basebackup` of that of `source`. Waits until the region can adopt it. */
+  cloneDatabase(region: string, source: string): Promise<void>;
   /** The process id; `undefined` if the server does not run or is not part of the stack. */
   pid(region: string, part: StackPart): Promise<number | undefined>;
   /** Sets the port to which all links lead for the region's gRPC server. Default: `ports.grpc`. */
@@ -119,6 +121,8 @@ export interface OwnedDevStack extends DevStack {
    * refused.
    */
   serviceRuns(region: string, isRunning: boolean): Promise<void>;
+  /** The source of the last `cloneDatabase` of a region, for its `ATOLL_CLONE_OF`. */
+  cloneOf(region: string): string | undefined;
   /**
    * Replaces all servers by empty ones with the same addresses.
    *

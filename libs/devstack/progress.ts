@@ -3,19 +3,28 @@ export type OnProgress = (step: string, millis: number) => void;
 
 /** Reports the steps of a start. */
 export interface Progress {
-  /** Runs `work`, and reports it when it has succeeded. */
+  /** Runs `work`, and reports it when it has succeeded. Long work is also reported while it runs. */
   step<T>(name: string, work: () => Promise<T>): Promise<T>;
   /** Runs long work that only the first start does. Unlike `step`, it reports the beginning too. */
   firstStep<T>(name: string, work: () => Promise<T>): Promise<T>;
   note(text: string): void;
 }
 
+const reminderMillis = 15_000;
+
 export function progressTo(listener: OnProgress = () => undefined): Progress {
   const step: Progress['step'] = async (name, work) => {
     const startedAt = performance.now();
-    const result = await work();
-    listener(name, Math.round(performance.now() - startedAt));
-    return result;
+    const reminder = setInterval(() => {
+      listener(`${name}: not finished after ${Math.round((performance.now() - startedAt) / 1000)} s`, 0);
+    }, reminderMillis);
+    try {
+      const result = await work();
+      listener(name, Math.round(performance.now() - startedAt));
+      return result;
+    } finally {
+      clearInterval(reminder);
+    }
   };
   return {
     step,

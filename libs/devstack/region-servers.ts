@@ -1,11 +1,12 @@
 import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { databaseFaults, type DatabaseFaults, type StackPart } from './dev-stack.js';
 import { makeOpenDirectory } from './processes/directories.js';
 import { DevStackError } from './errors.js';
 import {
+  backUpPostgres,
   copyPostgresData,
   preparePostgresData,
   startPostgres,
@@ -17,7 +18,12 @@ import { descendants, isAlive, isSuspended, signal, type ProcessIdentity } from 
 import { restartable } from './processes/restartable.js';
 import { copyTree } from './servers/copy-tree.js';
 
-type FaultsOfServer = Readonly<Record<keyof DatabaseFaults, () => Promise<void>>>;
+interface FaultsOfServer extends Readonly<Record<keyof DatabaseFaults, () => Promise<void>>> {
+  cloneDatabase(sourcePort: number): Promise<void>;
+}
+
+/** A backup contains the leases of its source, and a region rejects a clone until they expire: `leaseMillis` of the engine. */
+const leaseMillis = 3_000;
 
 /** A Postgres or Kafka server that can be killed and started again. */
 export interface Server {
@@ -34,7 +40,9 @@ function rejected(message: string): FaultsOfServer {
   const reject = async (): Promise<void> => {
     throw new DevStackError('bad_option', message);
   };
-  return Object.fromEntries(databaseFaults.map((name) => [name, reject])) as unknown as FaultsOfServer;
+  return Object.fromEntries(
+    [...databaseFaults, 'cloneDatabase'].map((name) => [name, reject]),
+  ) as unknown as FaultsOfServer;
 }
 
 /** A server outside the stack. It can be neither started nor killed. */
@@ -126,6 +134,12 @@ function singlePostgres(options: PostgresServerOptions): Server {
         await replaceData(() => copyPostgresData(options, snapshot));
       },
       eraseDatabase: () => replaceData(() => preparePostgresData(options)),
+      async cloneDatabase(sourcePort) {
+        const backup = `${dataDirectory}-clone`;
+        await rm(backup, { recursive: true, force: true });
+        await backUpPostgres(options, { sourcePort, to: backup });
+        await Promise.all([replaceData(() => rename(backup, dataDirectory)), sleep(leaseMillis)]);
+      },
     },
   };
 }

@@ -218,6 +218,19 @@ describe('a stack of two regions', () => {
     await expect(stack.failOver('us')).rejects.toThrow('Postgres of us has no standby');
   });
 
+  it('replaces a Postgres by a clone of another, and keeps it if the backup fails', async () => {
+    const [us, eu] = [stack.region('us').postgresUrl, stack.region('eu').postgresUrl];
+    await query(us, 'create table cloned as select 1 as n');
+    await expect(stack.cloneDatabase('eu', 'eu')).rejects.toThrow('another region');
+    await expect(stack.cloneDatabase('eu', 'ap')).rejects.toThrow('there is no region "ap"');
+    await stack.cloneDatabase('eu', 'us');
+    await query(us, 'insert into cloned values (2)');
+    await stack.kill('us', 'postgres');
+    await expect(stack.cloneDatabase('eu', 'us')).rejects.toThrow('pg_basebackup for eu failed');
+    await stack.start('us', 'postgres');
+    expect(await query(eu, 'select n from cloned')).toEqual([{ n: 1 }]);
+  });
+
   it('kills a broker, and starts it again with the same records', async () => {
     const { kafkaBrokers } = stack.region('us');
     await produce(kafkaBrokers, 'spec', 'before the kill');

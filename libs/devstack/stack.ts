@@ -282,6 +282,7 @@ function assemble(parts: {
     return found;
   };
   const link = (from: string, to: string): RegionLink => findLink(links, from, to);
+  const cloneSources = new Map<string, string>();
   return {
     descriptor,
     regions,
@@ -290,6 +291,14 @@ function assemble(parts: {
     kill: async (region, part) => server(region, part).kill(),
     start: async (region, part) => server(region, part).start(),
     ...databaseFaultsBy((fault, region) => server(region, 'postgres').faults[fault]()),
+    async cloneDatabase(region, source) {
+      const { ports } = findRegion(regions, source, descriptor);
+      if (source === region)
+        throw new DevStackError('bad_option', `the source of a clone for ${region} must be another region`);
+      await server(region, 'postgres').faults.cloneDatabase(ports.postgres);
+      cloneSources.set(region, source);
+    },
+    cloneOf: (region) => cloneSources.get(region),
     pid: async (region, part) => server(region, part).pid(),
     async grpcTarget(region, port) {
       findRegion(regions, region, descriptor);

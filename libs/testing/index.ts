@@ -10,6 +10,7 @@ export { StartFailed, type Server, type SlowLink } from './regions.js';
 export { drill, DrillRejected, rehearse, type Drill, type DrillPlan, type DrillRun } from './drill/drill.js';
 export { drillDeployed, type DeployedDrillPlan } from './drill/drill-deployed.js';
 export type { Fault } from './drill/pending-reverts.js';
+export type { DrillProgress, ReportProgress, ShowProgress } from './drill/phases.js';
 export type * from './drill/report.js';
 export type { LostWrite, WriteAtRisk } from './drill/lost-writes.js';
 export type { Measured, RegionTimeline } from './drill/measure.js';

@@ -60,6 +60,11 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
     controls: {
       ...faults,
       ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),
+      async cloneDatabase(region, source) {
+        const servers = serversOf(stack, 'cloneDatabase');
+        await regions.kill(region);
+        await servers.cloneDatabase(region, source);
+      },
       stop,
     },
   };

@@ -12,6 +12,7 @@ import type * as Docker from 'testcontainers';
 import type { GenericContainer, StartedTestContainer } from 'testcontainers';
 import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
+import { progressTo } from '@atoll/devstack/progress.js';
 import { settleAll } from '@atoll/devstack/processes/settle-all.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { atollCli } from './programs.js';
@@ -32,7 +33,7 @@ export interface ContainerSettings {
   readonly regions: readonly string[];
   /** The value of `ATOLL_TOKENS`. */
   readonly tokens: string;
-  /** Called with each line that a region logs. */
+  /** Called with the progress of the start, and with each line that a region logs. */
   readonly onProgress: (line: string) => void;
 }
 
@@ -66,7 +67,10 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
   const start = async (): Promise<Regions> => {
     const links = await RegionLinks.create(containers, regions);
     const shared = { ...settings, onProgress, schema, containers, links, keys: createRegionKeys(regions) };
-    const started = await settleAll(places.map((place) => startRegion(place, shared)));
+    const started = await progressTo((line) => settings.onProgress(line)).step(
+      'pull and start the containers',
+      () => settleAll(places.map((place) => startRegion(place, shared))),
+    );
     return controlsOf(started, links, containers);
   };
   let controls = await orFail(start());
@@ -404,6 +408,7 @@ async function controlsOf(
     heal: (region) => links.heal(region),
     cutClients: reject,
     slow: reject,
+    cloneDatabase: reject,
     ...databaseFaultsBy(reject),
     async kill(region, server) {
       await find(region, server).control.kill();

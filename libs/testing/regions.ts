@@ -40,6 +40,11 @@ export interface Regions<Region extends string = string> {
   restoreSnapshot(region: Region): Promise<void>;
   /** Kills the Postgres of a region, and starts it with an empty database. */
   eraseDatabase(region: Region): Promise<void>;
+  /**
+   * Kills the service of a region, replaces its Postgres by a `pg_basebackup` of that of `source`, and sets `ATOLL_CLONE_OF`. The region is
+   * ready only after it has joined, so continue with `Promise.all([atoll.start(region), atoll.join(region)])`.
+   */
+  cloneDatabase(region: Region, source: Region): Promise<void>;
   /** Stops all regions and removes their data. */
   stop(): Promise<void>;
 }

@@ -49,6 +49,7 @@ describe('regions of a test in memory', () => {
       () => atoll.failOver('us'),
       () => atoll.takeSnapshot('us'),
       () => atoll.eraseDatabase('us'),
+      () => atoll.cloneDatabase('us', 'eu'),
     ];
     for (const attempt of attempts)
       await expect((async () => attempt())()).rejects.toMatchObject(needsServers);

@@ -14,6 +14,7 @@ import {
   type DeployedDrillPlan,
   type DrillPlan,
   type Fault,
+  type ShowProgress,
   type TestAtoll,
 } from '@atoll/testing';
 import { damages } from '../simulation/verification/damage.js';
@@ -44,7 +45,7 @@ afterAll(async () => {
   await servers?.stop();
 }, apiServerStartMillisMax);
 
-const run = (plan: Partial<Plan>) =>
+const run = (plan: Partial<Plan>, show?: ShowProgress) =>
   rehearse(
     drill<Shop, 'us' | 'eu'>('a partition', {
       config: '',
@@ -57,6 +58,8 @@ const run = (plan: Partial<Plan>) =>
       ...plan,
     }),
     atoll,
+    undefined,
+    show,
   );
 
 it('a drill passes if all numbers are as expected', async () => {
@@ -67,6 +70,35 @@ it('a drill passes if all numbers are as expected', async () => {
     ({ value }) => value?.['views'],
   );
   expect(views.reduce<number>((sum, one) => sum + Number(one), 0)).toBe(report.total.acknowledgedWrites);
+});
+
+it('a drill shows the progress of each phase, from its preparation to its last check', async () => {
+  const shown = new Set<string>();
+  const plan: Partial<Plan> = {
+    prepare: async (_atoll, report) => report({ text: '1 of 2 carts', done: 1, total: 2 }),
+    steps: { 'we sell': async (_atoll, report) => report({ text: '3 sold', done: 3, total: undefined }) },
+    expect: { differences: 0, forks: 0 },
+  };
+  await run(plan, (describeNow, work) =>
+    work().finally(() => shown.add(describeNow().text.replace(/ \(\d+ s\)/, ''))),
+  );
+  expect([...new Set([...shown].map((line) => line.split(':')[0]))]).toEqual([
+    'preparing the data',
+    'warming up',
+    'the load runs',
+    'we sell',
+    'looking for writes at risk',
+    'waiting for the last responses',
+    'waiting until the regions converge',
+    'counting conflicts',
+    'looking for lost writes',
+    'comparing the regions',
+    'verifying the regions',
+    'counting forks',
+  ]);
+  expect(shown).toContain('preparing the data: 1 of 2 carts');
+  expect(shown).toContain('we sell: 3 sold');
+  expect([...shown]).toContainEqual(expect.stringMatching(/^comparing the regions: [1-9]\d* entities read/));
 });
 
 it('a drill measures its operations one by one, and counts stale reads while a region is partitioned', async () => {

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { loadSchema } from '@atoll/cli/dev/schema.js';
+import { withProgress } from '@atoll/cli/terminal/progress.js';
 import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
 import { messageOf } from '@atoll/core/errors.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
@@ -141,7 +142,9 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
   };
   try {
     await untilHealthy(admins);
-    const report = await rehearse({ name: `upgrade from ${ref}`, plan }, deployment, say);
+    const report = await rehearse({ name: `upgrade from ${ref}`, plan }, deployment, say, (describe, work) =>
+      withProgress({ warn: say }, describe, work),
+    );
     for (const [error, count] of Object.entries(report.errors)) say(`${count} requests failed: ${error}`);
     say(`acknowledged writes: ${report.total.acknowledgedWrites}`);
     for (const { name, operation = 'all requests', measured } of report.checks)

@@ -3,12 +3,17 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Command } from 'commander';
 import { exitCodes, usage } from '../terminal/exit.js';
+import { withProgress, type Progress } from '../terminal/progress.js';
 import type { Invocation } from '../commands/invocation.js';
 
 /** The result of `drill(…)` in the package testing. That package depends on this package. */
 interface Drill {
   readonly name: string;
-  run(run: { readonly reports: string; readonly say: (line: string) => void }): Promise<DrillReport>;
+  run(run: {
+    readonly reports: string;
+    readonly say: (line: string) => void;
+    readonly show: <Result>(describe: () => Progress, work: () => Promise<Result>) => Promise<Result>;
+  }): Promise<DrillReport>;
 }
 
 interface DrillReport {
@@ -35,7 +40,11 @@ export function addDrillCommands(cli: Command, invocation: Invocation): void {
         for (const file of files) drills.push(await loadDrill(file));
         const results: DrillReport[] = [];
         for (const drill of drills) {
-          const report = await drill.run({ reports, say: (line) => output.say(line) });
+          const report = await drill.run({
+            reports,
+            say: (line) => output.say(line),
+            show: (describe, work) => withProgress(output, describe, work),
+          });
           for (const failure of report.failures) output.say(`FAILED: ${failure}`);
           if (report.passed) output.say('passed');
           results.push(report);

@@ -5,6 +5,7 @@ import { inspectorPort } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
 import { settleAll } from '../processes/settle-all.js';
 import { runOnce } from '../processes/stack-run.js';
+import { progressTo } from '../progress.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
 import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
@@ -225,8 +226,8 @@ function planServices(
     const launch = async (): Promise<RegionProcess> => {
       // `cutClients` must also disconnect the clients that call this process directly.
       clientAddress ??= processesPerRegion > 1 ? await stack.addClientAddress(region, ports.http) : 'none';
-      const startedAt = performance.now();
-      const started = await startRegionProcess({
+      const cloneOf = stack.cloneOf(region);
+      const settings = {
         stack,
         region,
         ports,
@@ -239,9 +240,15 @@ function planServices(
         readyMillisMax: (inspector ?? supervisor) === undefined ? readyMillisMax : undefined,
         inspector,
         logFile,
-        environment: { ATOLL_ADVERTISE_HTTP: clientAddress, ...environment },
-      });
-      onStep(`start region ${name}`, Math.round(performance.now() - startedAt));
+        environment: {
+          ATOLL_ADVERTISE_HTTP: clientAddress,
+          ...(cloneOf !== undefined && { ATOLL_CLONE_OF: cloneOf }),
+          ...environment,
+        },
+      };
+      const started = await progressTo(onStep).step(`start region ${name}`, () =>
+        startRegionProcess(settings),
+      );
       if (isTargetOfClients) await stack.serviceRuns(region, true);
       await loadBalancers.get(region)?.probe();
       void started.ended.then(() => {

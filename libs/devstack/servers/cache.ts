@@ -49,10 +49,10 @@ export async function cached(options: {
   const place = join(cache.root, name);
   if (existsSync(place)) return place;
   const lock = join(cache.root, `${name}.lock`);
-  for (let attempt = 0; !(await resources.lock(lock)); attempt += 1) {
-    if (attempt === 1) progress.note(`wait for another process that builds ${place}`);
-    await sleep(100);
-  }
+  if (!(await resources.lock(lock)))
+    await progress.firstStep(`wait for another process that builds ${place}`, async () => {
+      while (!(await resources.lock(lock))) await sleep(100);
+    });
   try {
     if (!existsSync(place)) await buildAndRename(place, resources, build);
   } finally {

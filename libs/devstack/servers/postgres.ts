@@ -21,6 +21,7 @@ import {
   type PostgresTemplate,
 } from './postgres-template.js';
 import { startServerProcess, type ServerProcess } from '../processes/server-process.js';
+import { runTool } from './tool.js';
 
 /** Includes the recovery after a kill, which replays the write-ahead log. */
 const startMillisMax = 60_000;
@@ -119,6 +120,33 @@ export async function copyPostgresData(
   if (user !== undefined) chownSync(draft, user.uid, user.gid);
   chmodSync(draft, 0o700);
   renameSync(draft, dataDirectory);
+}
+
+/** Copies another running Postgres of the stack into the new directory `to`, with `pg_basebackup`. */
+export async function backUpPostgres(
+  { region, template, resources, password }: PostgresServerOptions,
+  { sourcePort, to }: { readonly sourcePort: number; readonly to: string },
+): Promise<void> {
+  const { program, user } = template;
+  mkdirSync(to, { mode: 0o700 });
+  if (user !== undefined) chownSync(to, user.uid, user.gid);
+  const { exitCode, output } = await runTool({
+    command: join(dirname(program), 'pg_basebackup'),
+    args: [
+      '--host=127.0.0.1',
+      `--port=${sourcePort}`,
+      `--username=${postgresLogin.superuser}`,
+      `--pgdata=${to}`,
+      '--checkpoint=fast', // the default spreads the checkpoint over minutes
+      '--no-sync', // Postgres syncs the directory when it starts from a backup
+    ],
+    resources,
+    cwd: to,
+    env: { ...postgresEnvironment(), PGPASSWORD: password },
+    ...user,
+  });
+  if (exitCode !== 0)
+    throw new DevStackError('start_failed', `pg_basebackup for ${region} failed: ${output.trim()}`);
 }
 
 function checkVersion(dataDirectory: string, template: PostgresTemplate): void {

@@ -4,6 +4,7 @@ import { verify, type RegionClient } from '@atoll/client/admin';
 import { pagesOf, readAllConflicts, shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import type { ReportProgress, RunPhase } from './phases.js';
 
 const perPage = 500;
 /** Maximum number of verifications. On a busy machine, a region can respond too late for one of them. */
@@ -32,8 +33,19 @@ type Contents = ReadonlyMap<string, Content>;
 export async function findDifferences(
   regions: readonly RegionClient[],
   converge: () => Promise<unknown>,
+  phase: RunPhase,
 ): Promise<readonly string[]> {
-  let all = await Promise.all(regions.map(contentsOf));
+  const readAll = () =>
+    phase('comparing the regions', (report) => {
+      let read = 0;
+      const count = (more: number): void => {
+        read += more;
+        const entities = Math.ceil(read / regions.length);
+        report({ text: `${entities} entities read`, done: entities, total: undefined });
+      };
+      return Promise.all(regions.map((region) => contentsOf(region, count)));
+    });
+  let all = await readAll();
   const digestsOf = (name: string) => all.map((contents) => contents.get(name)?.digest);
   const isUnequal = (name: string): boolean => new Set(digestsOf(name)).size > 1;
   const unequal = new Set(all.flatMap((contents) => [...contents.keys()].filter(isUnequal)));
@@ -41,16 +53,21 @@ export async function findDifferences(
   for (let round = 1; round < readRoundsMax && changing.length > 0; round += 1) {
     const before = changing.map((name) => digestsOf(name).join());
     await converge();
-    all = await Promise.all(regions.map(contentsOf));
+    all = await readAll();
     for (const name of changing) if (!isUnequal(name)) unequal.delete(name);
     changing = changing.filter((name, at) => unequal.has(name) && digestsOf(name).join() !== before[at]);
   }
-  return [...unequal, ...(regions[0] ? await verifyDeeply(regions[0]) : [])];
+  const [first] = regions;
+  if (first === undefined) return [];
+  const findings = await phase('verifying the regions', (report) => verifyDeeply(first, report));
+  return [...unequal, ...findings];
 }
 
-async function verifyDeeply(region: RegionClient): Promise<readonly string[]> {
+async function verifyDeeply(region: RegionClient, report: ReportProgress): Promise<readonly string[]> {
   for (let count = 1; ; count += 1) {
-    const { outcome, findings, skipped } = await verify(region, { deep: true });
+    const { outcome, findings, skipped } = await verify(region, { deep: true }, ({ unit, done, total }) =>
+      report({ text: `${done} ${unit} checked`, done, total: total ?? undefined }),
+    );
     if (outcome !== 'incomplete')
       return findings.map(
         (one) => `atoll verify: ${one.type} ${one.id} in ${one.region}, cause ${one.cause}`,
@@ -60,12 +77,13 @@ async function verifyDeeply(region: RegionClient): Promise<readonly string[]> {
   }
 }
 
-async function contentsOf(region: RegionClient): Promise<Contents> {
+async function contentsOf(region: RegionClient, onPage: (entities: number) => void): Promise<Contents> {
   const contents = new Map<string, Content>();
   const add = (name: string, content: Json, hasEscrow = false): void =>
     void contents.set(name, { digest: hash('sha256', canonicalText(content), 'base64'), hasEscrow });
   for (const { name: type } of await region.types())
-    for await (const { entities } of pagesOf((after) => region.list(type, { after, limit: perPage })))
+    for await (const { entities } of pagesOf((after) => region.list(type, { after, limit: perPage }))) {
+      onPage(entities.length);
       for (const { id, version, value } of entities) {
         const fields = Object.entries(value ?? {}).map(
           ([field, one]) => [field, shownEverywhere(one)] as const,
@@ -73,6 +91,7 @@ async function contentsOf(region: RegionClient): Promise<Contents> {
         const hasEscrow = fields.some(([field, shown]) => shown !== value?.[field]);
         add(`${type} ${id}`, [version, Object.fromEntries(fields)], hasEscrow);
       }
+    }
   for (const { type, entityId, field, path, sides, metBy } of await readAllConflicts(region)) {
     const name = `conflict at ${[field, ...path].join('/')} of ${type} ${entityId}`;
     add(

@@ -14,10 +14,11 @@ import {
   type Rehearsal,
 } from './drill.js';
 import { PendingReverts, type Fault } from './pending-reverts.js';
+import { phasesShownBy, type ReportProgress } from './phases.js';
 import type { DrillReport } from './report.js';
 
 type DeployedStep<S, Region extends string> =
-  Fault | ((atoll: ConnectedAtoll<S, Region>) => Promise<unknown>);
+  Fault | ((atoll: ConnectedAtoll<S, Region>, report: ReportProgress) => Promise<unknown>);
 
 /** The plan of `drillDeployed`: the addresses of running regions, the load, the steps and the expected results. */
 export interface DeployedDrillPlan<S, Region extends string> extends Omit<
@@ -120,7 +121,8 @@ async function runLocked<S, Region extends string>(
 ): Promise<DrillReport> {
   const faults = await PendingReverts.open(`${pathOf(name, run)}.reverts.json`, run.say);
   if (faults.count > 0) run.say(`${name}: ending the faults of a run that was killed`);
-  await faults.endAll();
+  const phase = phasesShownBy(run.show);
+  await phase('ending the faults', () => faults.endAll());
   const signals = endAtSignals(faults, (line) => run.say(`${name}: ${line}`));
   const { regions, adminRegions = regions, token } = plan;
   const { atoll, checkAddresses, close } = connectRegions<S, Region>(
@@ -128,14 +130,19 @@ async function runLocked<S, Region extends string>(
     plan.deployment,
   );
   try {
-    await checkAddresses();
-    const report = await rehearse({ name, plan: { ...plan, steps: stepsOf(plan, faults) } }, atoll, run.say);
+    await phase('checking the addresses', checkAddresses);
+    const report = await rehearse(
+      { name, plan: { ...plan, steps: stepsOf(plan, faults) } },
+      atoll,
+      run.say,
+      run.show,
+    );
     if (signals.isInterrupted()) throw new Error('the drill was interrupted');
     await writeReport(report, run);
     return report;
   } finally {
     close();
-    await faults.stop().finally(signals.ignore);
+    await phase('ending the faults', () => faults.stop()).finally(signals.ignore);
   }
 }
 

@@ -14,6 +14,7 @@ import { findNonLinearizable } from './linearizability.js';
 import { Load, type Operation } from './load.js';
 import { findLostWrites, findWritesAtRisk, type WriteAtRisk } from './lost-writes.js';
 import { measure, measureOperations, timelineOf, type Period } from './measure.js';
+import { phasesShownBy, type ReportProgress, type RunPhase, type ShowProgress } from './phases.js';
 import { renderReport } from './report-html.js';
 import {
   checkExpectations,
@@ -34,9 +35,9 @@ export interface Rehearsal<S, Atoll> {
   /** One operation, or several by name, which take turns. The report has their numbers one by one. */
   readonly load: Operation<S> | Readonly<Record<string, Operation<S>>>;
   /** Runs before the load, for example to put the goods into stock that it sells. The load begins when every region has the data. */
-  readonly prepare?: (atoll: Atoll) => Promise<unknown>;
+  readonly prepare?: (atoll: Atoll, report: ReportProgress) => Promise<unknown>;
   /** The steps by name, in order. The last step must leave all regions running and connected. */
-  readonly steps: Readonly<Record<string, (atoll: Atoll) => Promise<unknown>>>;
+  readonly steps: Readonly<Record<string, (atoll: Atoll, report: ReportProgress) => Promise<unknown>>>;
   /** How long the load continues before the first step and after each step. Default 5. */
   readonly stepSeconds?: number;
   /** The largest values that pass. */
@@ -53,6 +54,8 @@ export interface DrillRun {
   readonly reports: string;
   /** Called with each line of progress. */
   readonly say: (line: string) => void;
+  /** Called for each phase, to show its progress while it lasts. */
+  readonly show?: ShowProgress;
 }
 
 /** A drill, for `atoll drill run`. */
@@ -79,6 +82,8 @@ export class DrillRejected extends Error {
 }
 
 const perSecondMax = 500;
+/** `atoll dev` begins a line with its time, which a phase shows too. */
+const timeOfLine = /^[\d.]+ s +/;
 
 /**
  * Rehearses a fault: default export of a file for `atoll drill run`.
@@ -105,20 +110,28 @@ export function drill<S = unknown, Region extends string = DefaultRegion>(
     name,
     plan,
     async run(run) {
-      const { say } = run;
+      const { say, show } = run;
+      const phase = phasesShownBy(show);
       say(`${name}: starting the regions, which takes up to a minute; the first start also downloads Kafka`);
-      const atoll = await startAtoll<S, Region>({ ...plan, servers: true });
+      const atoll = await phase('starting', (report) =>
+        startAtoll<S, Region>({
+          ...plan,
+          servers: true,
+          onProgress: (line) =>
+            report({ text: line.trim().replace(timeOfLine, ''), done: 0, total: undefined }),
+        }),
+      );
       say(
         `regions: ${Object.entries(atoll.adminRegions)
           .map((entry) => entry.join('='))
           .join(' ')}`,
       );
       try {
-        const report = await rehearse({ name, plan }, atoll, say);
+        const report = await rehearse({ name, plan }, atoll, say, show);
         await writeReport(report, run);
         return report;
       } finally {
-        await atoll.stop();
+        await phase('stopping the regions', () => atoll.stop());
       }
     },
   };
@@ -188,8 +201,9 @@ export async function rehearse<
   { name, plan }: { readonly name: string; readonly plan: Rehearsal<S, Atoll> },
   atoll: Atoll,
   say: (line: string) => void = () => undefined,
+  show?: ShowProgress,
 ): Promise<DrillReport> {
-  const { perSecond, steps, stepSeconds = 5, expect } = plan;
+  const { perSecond, prepare, steps, stepSeconds = 5, expect } = plan;
   const operations = operationsOf(plan.load);
   const urls: Readonly<Record<string, string>> = atoll.regions;
   const clients = new Map(
@@ -204,41 +218,47 @@ export async function rehearse<
   );
   const closers: (() => unknown)[] = [...clients.values(), ...regions].map((client) => () => client.close());
   try {
-    if (plan.prepare) {
-      await requireHealth(regions);
-      await prepareData(plan.prepare, atoll);
-    }
-    const load = new Load({ clients, perSecond, operations });
-    closers.unshift(() => load.stop());
-    await load.warmUp(stepSeconds * 1000);
-    await requireHealth(regions);
-    requireSuccess(load);
-
     const monitor = monitorHealth(regions);
     closers.unshift(() => monitor.stop());
+    const phase = phasesShownBy(show, () => monitor.latest());
+    if (prepare)
+      await phase('preparing the data', async (report) => {
+        await requireHealth(regions);
+        await prepareData(() => prepare(atoll, report), atoll);
+      });
+    const load = new Load({ clients, perSecond, operations });
+    closers.unshift(() => load.stop());
+    await phase('warming up', async () => {
+      await load.warmUp(stepSeconds * 1000);
+      await requireHealth(regions);
+    });
+    requireSuccess(load);
+
     say(`${name}: ${perSecond} requests per second`);
     load.start();
-    const hold = (): Promise<void> => sleep(stepSeconds * 1000);
+    const hold = (): Promise<void> => phase('the load runs', (report) => countSeconds(stepSeconds, report));
     const fromMillis = await holdUntilSteady(load, perSecond, hold);
     const startedAt = new Date(Date.now() - (performance.now() - fromMillis)).toISOString();
     const marks: StepMark[] = [];
     const knownAtRisk = new Set<string>();
     for (const [step, work] of Object.entries(steps)) {
       say(`${((performance.now() - fromMillis) / 1000).toFixed(1).padStart(6)} s  ${step}`);
-      const mark = await runStep(step, async () => work(atoll));
+      const mark = await phase(step, (report) => runStep(step, async () => work(atoll, report)));
       marks.push(mark);
       if (mark.failure !== undefined) break;
       await hold();
-      for (const write of await findWritesAtRisk(regions, load.writes)) {
+      const atRisk = await phase('looking for writes at risk', () => findWritesAtRisk(regions, load.writes));
+      for (const write of atRisk) {
         if (!knownAtRisk.has(write.mutationId)) mark.writesAtRisk.push(write);
         knownAtRisk.add(write.mutationId);
       }
     }
     const untilMillis = performance.now();
-    await load.stop();
+    await phase('waiting for the last responses', () => load.stop());
 
     const failure = marks.at(-1)?.failure;
-    const end = failure === undefined ? await settle(atoll, regions, { load, startedAt, expect }) : failure;
+    const end =
+      failure === undefined ? await settle(atoll, regions, { load, startedAt, expect, phase }) : failure;
     return reportOf(
       { name, expect },
       { startedAt, period: { fromMillis, untilMillis }, load, monitor, marks, end },
@@ -248,13 +268,20 @@ export async function rehearse<
   }
 }
 
+async function countSeconds(total: number, report: ReportProgress): Promise<void> {
+  for (let done = 0; done < total; done += 1) {
+    report({ text: '', done, total });
+    await sleep(Math.min(1, total - done) * 1000);
+  }
+}
+
 /** @throws DrillRejected */
-async function prepareData<Atoll extends Pick<ConnectedAtoll, 'converged'>>(
-  prepare: (atoll: Atoll) => Promise<unknown>,
-  atoll: Atoll,
+async function prepareData(
+  prepare: () => Promise<unknown>,
+  atoll: Pick<ConnectedAtoll, 'converged'>,
 ): Promise<void> {
   try {
-    await prepare(atoll);
+    await prepare();
     await atoll.converged({ withinMillis: convergedMillisMax });
   } catch (error) {
     throw new DrillRejected([`its data could not be prepared: ${messageOf(error)}`]);
@@ -414,9 +441,16 @@ async function settle<S>(
     load,
     startedAt,
     expect,
-  }: { readonly load: Load<S>; readonly startedAt: string; readonly expect: Expectations },
+    phase,
+  }: {
+    readonly load: Load<S>;
+    readonly startedAt: string;
+    readonly expect: Expectations;
+    readonly phase: RunPhase;
+  },
 ): Promise<Measurement['end']> {
-  const converge = () => atoll.converged({ withinMillis: convergedMillisMax });
+  const converge = () =>
+    phase('waiting until the regions converge', () => atoll.converged({ withinMillis: convergedMillisMax }));
   const begun = performance.now();
   try {
     await converge();
@@ -430,10 +464,15 @@ async function settle<S>(
   const [first] = regions;
   return {
     convergedMillis,
-    conflicts: first === undefined ? 0 : await countConflicts(first, Date.parse(startedAt)),
-    lostWrites: await findLostWrites(regions, load.writes),
-    ...(expect.differences !== undefined && { differences: await findDifferences(regions, converge) }),
-    ...(expect.forks !== undefined && { forks: await countForks(regions) }),
+    conflicts:
+      first === undefined
+        ? 0
+        : await phase('counting conflicts', () => countConflicts(first, Date.parse(startedAt))),
+    lostWrites: await phase('looking for lost writes', (report) =>
+      findLostWrites(regions, load.writes, report),
+    ),
+    ...(expect.differences !== undefined && { differences: await findDifferences(regions, converge, phase) }),
+    ...(expect.forks !== undefined && { forks: await phase('counting forks', () => countForks(regions)) }),
   };
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readHealth, type RegionClient } from '@atoll/client/admin';
 import type { LagSample } from './measure.js';
+import type { RegionsState } from './phases.js';
 
 /** A problem that a region began to report, or that it does not respond. */
 interface Detection {
@@ -12,6 +13,7 @@ export interface HealthMonitor {
   readonly regions: readonly string[];
   readonly lags: readonly LagSample[];
   readonly detections: readonly Detection[];
+  latest(): RegionsState;
   stop(): void;
 }
 
@@ -29,6 +31,7 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
   const detections: Detection[] = [];
   /** The number of events that each region has not confirmed, by the region that reported it. */
   const unconfirmed = new Map<string, Map<string, number>>(regions.map(({ region }) => [region, new Map()]));
+  const states = new Map<string, RegionsState>();
   let isRunning = true;
   const watch = async (source: RegionClient): Promise<void> => {
     let known: readonly string[] = [];
@@ -39,6 +42,10 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
       const problems = [...contact, ...state];
       for (const problem of problems) if (!known.includes(problem)) detections.push({ atMillis, problem });
       known = problems;
+      const behind = links
+        .filter(({ removed }) => !removed)
+        .flatMap(({ behindHere, behindThere }) => [behindHere ?? 0, behindThere ?? 0]);
+      states.set(source.region, { problems, backlog: Math.max(0, ...behind) });
       for (const [region, bySource] of unconfirmed) {
         const link = links.find((one) => one.region === region);
         if (link === undefined || link.behindThere === null) {
@@ -58,6 +65,10 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
     regions: regions.map(({ region }) => region),
     lags,
     detections,
+    latest: () => ({
+      problems: [...states.values()].flatMap(({ problems }) => problems),
+      backlog: Math.max(0, ...[...states.values()].map(({ backlog }) => backlog)),
+    }),
     stop() {
       isRunning = false;
     },

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { AtollError, type Written } from '@atoll/client';
 import type { RegionClient, WriteState } from '@atoll/client/admin';
 import type { AcknowledgedWrite } from './load.js';
+import type { ReportProgress } from './phases.js';
 
 /** An acknowledged write that a region does not have. */
 export interface LostWrite {
@@ -30,13 +31,18 @@ const keptStates: ReadonlySet<WriteState> = new Set([
 export async function findLostWrites(
   regions: readonly RegionClient[],
   writes: readonly Written[],
+  report?: ReportProgress,
 ): Promise<readonly LostWrite[]> {
   const lost: LostWrite[] = [];
+  const total = regions.length * writes.length;
+  let done = 0;
   const lookUp = async (client: RegionClient, remaining: Iterator<Written>): Promise<void> => {
     for (let next = remaining.next(); next.done !== true; next = remaining.next()) {
       const state = await stateOf(client, next.value.mutationId);
       if (state === 'unknown' || !keptStates.has(state))
         lost.push({ ...describe(next.value), missingIn: client.region, state });
+      done += 1;
+      report?.({ text: `${done} of ${total} lookups`, done, total });
     }
   };
   await Promise.all(
