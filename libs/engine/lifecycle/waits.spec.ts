@@ -186,16 +186,21 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
   });
 });
 
-it('a removal gives up nothing behind a gap while the backlog of another stream arrives', async () => {
+/**
+ * us has a gap in the stream of the lost eu, and fetches a backlog of ap at one event per second.
+ *
+ * @param closesAfter the gap closes after so many events of ap, as if it had to wait for its turn
+ */
+async function withGapAndBacklog(backlog: number, closesAfter: number): Promise<MemoryWorld> {
   const world: MemoryWorld = await MemoryWorld.started({
     regions: ['us', 'eu', 'ap'],
     shards: 1,
-    limits: { ...limits, fetchEventsMax: 1 },
-    observe(_, ports) {
+    limits: { recordEventsMax: 1, fetchEventsMax: 1 },
+    observe(region, ports) {
+      if (region !== 'us') return ports;
       const fetch = ports.peers.fetch.bind(ports.peers);
       ports.peers.fetch = async (to, range) => {
-        // The gap closes after the backlog of ap, as if it had to wait for its turn.
-        if (range.actor === 'eu~1' && world.storedOf('us', 'ap', 'likes', 'a') < 40)
+        if (range.actor === 'eu~1' && world.storedOf('us', 'ap', 'likes', 'a') < closesAfter)
           throw new PeerUnavailable('no response');
         await sleep(ports.clock, 1_000);
         return fetch(to, range);
@@ -204,16 +209,48 @@ it('a removal gives up nothing behind a gap while the backlog of another stream 
     },
   });
   world.loseRecordsTo('us', true);
-  for (let done = 0; done < 40; done += 1) await like(world, 'ap');
+  for (let done = 0; done < backlog; done += 1) await like(world, 'ap');
   await writeInEu(world, 1);
   world.loseRecordsTo('us', false);
   world.loseRecordsTo('ap', true);
   await writeInEu(world, 1);
   await destroyEu(world);
-  await removal.begin(world, ['us', 'ap']);
-  await untilEnded(world, 'us');
-  expect(endIn(world, 'us')).toBe(2);
-});
+  world.loseRecordsTo('us', true);
+  return world;
+}
+
+async function keepWritingInAp(world: MemoryWorld, count: number, pauseMillis: number): Promise<void> {
+  for (let done = 0; done < count; done += 1) {
+    await like(world, 'ap');
+    await world.clock.advance(pauseMillis);
+  }
+}
+
+it.for([
+  { backlog: 40, later: 0 },
+  { backlog: 30, later: 16 },
+])(
+  'a removal gives up nothing behind a gap while another stream catches up: %j',
+  async ({ backlog, later }) => {
+    const world = await withGapAndBacklog(backlog, backlog + later);
+    await removal.begin(world, ['us', 'ap']);
+    await keepWritingInAp(world, later, 2_000);
+    await untilEnded(world, 'us');
+    expect(endIn(world, 'us')).toBe(2);
+  },
+);
+
+it.for([removal, join])(
+  'the $subject gives up a gap, although a region always lags',
+  async ({ begin, fetcher }) => {
+    const world = await withGapAndBacklog(16, Infinity);
+    await begin(world, ['us', 'ap']);
+    await keepWritingInAp(world, 35, 1_000);
+    const problems = await problemsIn(world, 'us');
+    expect(problems).toMatch('gave up the events that only Kafka has: eu~1:0:1');
+    if (fetcher === 'us') expect(problems).toMatch('it waits for eu~1:0:1, which ap stores');
+  },
+);
 
 it('a removal waits at a paused stream for the events that another region stores', async () => {
   const releases = new Map([['us', otherLikes]]);

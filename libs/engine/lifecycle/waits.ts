@@ -1,9 +1,10 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { StoredEvent } from '@atoll/core/events/event.js';
+import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { streamKey } from '../runtime/stream-key.js';
 
 /** The reason why a shard waits, and the step of an operator that ends the wait. */
 export type Wait = Pick<DeploymentProblem, 'problem' | 'remedy'>;
@@ -37,6 +38,10 @@ const givenUpReportMillis = 3_600_000;
 const backlogAgeMillisMin = 5_000;
 /** The longest pause within a backlog that still arrives. It allows for one fetch that times out. */
 const backlogPauseMillisMax = 10_000;
+/** A stream catches up when its lag falls by this much. Smaller changes are jitter. */
+const lagStepMillis = 1_000;
+/** An operator who repeats a command within this time continues the same join or removal. */
+const attemptPauseMillisMax = 600_000;
 const progressLogMillis = 30_000;
 
 /**
@@ -46,12 +51,21 @@ const progressLogMillis = 30_000;
  *
  * The shards share a few fetches and one Kafka consumer, so a shard can wait for hours while others catch up. No wait is
  * therefore reported while the process stores a backlog.
+ *
+ * But a region can lag for ever, or its clock can be behind. So a late event is progress only if it is older than the
+ * join or removal, or if the lag of its stream is lower than ever since then. Both can happen only a finite number of times.
  */
 export class Waits {
   private readonly entries = new Map<string, Entry>();
   private readonly interval: Interval;
   /** The time of the last commit with events of a backlog (monotonic clock). */
   private backlogMillis = -Infinity;
+  /** The time of the last wait of each subject (monotonic clock). */
+  private readonly notedMillis = new Map<string, number>();
+  /** The time at which the latest join or removal began to wait (wall clock). */
+  private beganMillis = Infinity;
+  /** The lowest lag of each stream among its late events that were created after `beganMillis`. */
+  private readonly lowestLagMillis = new Map<string, number>();
   private receivedEvents = 0;
   private progressLoggedMillis = -Infinity;
 
@@ -73,10 +87,21 @@ export class Waits {
   received(events: readonly StoredEvent[]): void {
     if (events.length === 0) return;
     const { clock } = this.context;
-    const createdMillisMax = clock.wallMillis() - backlogAgeMillisMin;
+    const nowMillis = clock.wallMillis();
     this.receivedEvents += events.length;
-    if (events.some(({ event }) => event.time.wallMillis <= createdMillisMax))
-      this.backlogMillis = clock.monotonicMillis();
+    const progress = events.filter(({ event }) => this.noteLag(event, nowMillis));
+    if (progress.length > 0) this.backlogMillis = clock.monotonicMillis();
+  }
+
+  /** Notes how late an event has arrived, and returns whether it is progress of a backlog. */
+  private noteLag({ shard, dot, time }: Event, nowMillis: number): boolean {
+    const lagMillis = nowMillis - time.wallMillis;
+    if (lagMillis < backlogAgeMillisMin) return false;
+    if (time.wallMillis <= this.beganMillis) return true;
+    const key = streamKey(shard, dot.actor);
+    if (lagMillis > getOrPut(this.lowestLagMillis, key, () => lagMillis) - lagStepMillis) return false;
+    this.lowestLagMillis.set(key, lagMillis);
+    return true;
   }
 
   /** Whether the process has stored events of a backlog in the last `millis`. */
@@ -94,6 +119,11 @@ export class Waits {
     const key = `${subject} ${shard} ${part}`;
     if (!wait) return void this.entries.delete(key);
     const now = this.context.clock.monotonicMillis();
+    if (now - (this.notedMillis.get(subject) ?? -Infinity) > attemptPauseMillisMax) {
+      this.beganMillis = this.context.clock.wallMillis();
+      this.lowestLagMillis.clear();
+    }
+    this.notedMillis.set(subject, now);
     const known = this.entries.get(key);
     const sinceMillis = known?.problem === wait.problem ? known.sinceMillis : now;
     const kind = now - sinceMillis < usualMillisMax ? 'usual' : 'long';
