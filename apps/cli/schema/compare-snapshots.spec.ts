@@ -170,13 +170,13 @@ describe('a change that needs --accept', () => {
     ],
     [
       'cart now expires',
-      /7 days are deleted.*Export/,
+      /7 days are deleted.*right after the deploy.*Export/,
       cart({ historyDays: 7 }),
       cart({ historyDays: 7, expires: true }),
     ],
     [
       'cart changes historyDays from none to 7',
-      /deleted for good.*Back up/,
+      /deleted for good.*right after the deploy.*Back up/,
       cart(),
       cart({ historyDays: 7 }),
     ],

@@ -101,13 +101,13 @@ function compareType(was: TypeSnapshot, is: TypeSnapshot, report: Report): TypeS
   if (is.expires && !was.expires)
     report.needsAccept(
       ' now expires',
-      `Stored entities without a change for ${is.historyDays} days are deleted`,
+      `Stored entities without a change for ${is.historyDays} days are deleted, beginning right after the deploy`,
       'Export those that you need first',
     );
   if ((is.historyDays ?? Infinity) < (was.historyDays ?? Infinity))
     report.needsAccept(
       changed('historyDays'),
-      `Older events are deleted for good${is.expires ? ', and entities expire earlier' : ''}`,
+      `Older events${is.expires ? ' and entities' : ''} are deleted for good, beginning right after the deploy`,
       'Back up the history that you need first',
     );
   if (show(was.publish) !== show(is.publish))

@@ -88,6 +88,21 @@ describe('retention', () => {
     },
   );
 
+  it('expires no entity early, although the wall clock jumps back and forth', async () => {
+    const note = entityOf({ fields, historyDays: 7, expires: true });
+    const releases = new Map([['us', defineAtoll({ entities: { note } }).entityTypes]]);
+    const world = await start({ regions: ['us'], releases });
+    await write(world, 'us', increment);
+    // Six days pass.
+    for (let jump = 1; jump <= 12; jump += 1) {
+      world.setSkew('us', (jump % 2) * 3_600_000);
+      await world.clock.advance(250);
+    }
+    expect((await valueIn(world, 'us'))?.count).toBe(1);
+    await world.clock.advance(historyMillis);
+    expect((await valueIn(world, 'us'))?.count).toBeUndefined();
+  });
+
   it('compacts an event in time, although the numbers of an old watermark were raised', async () => {
     const world = await start();
     await world.clock.advance(historyMillis);

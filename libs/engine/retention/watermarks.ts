@@ -42,6 +42,9 @@ export function ownerOf({ shard, fence }: ShardState): OwnedShard {
  * Every shard has watermarks, also if no type has `historyDays`.
  */
 export class Watermarks {
+  /** The time at which this process last added a watermark to each shard (monotonic clock). */
+  private readonly addedMillis = new Map<number, number>();
+
   constructor(
     private readonly context: RegionContext,
     private readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>,
@@ -57,6 +60,10 @@ export class Watermarks {
     const { log, clock, timing } = this.context;
     const [newest] = await log.retention.watermarks(state.shard, [0]);
     const createdMillis = clock.wallMillis();
+    const nowMillis = clock.monotonicMillis();
+    // Otherwise each jump of the wall clock would count as an interval, and data would be deleted early.
+    if (nowMillis - (this.addedMillis.get(state.shard) ?? -Infinity) < timing.watermarkMillis)
+      return undefined;
     // A watermark of a clock that was ahead must not stop the following ones.
     if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
     if (!covers(this.peerTracker.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
@@ -70,6 +77,7 @@ export class Watermarks {
       { cursors: storedVector(state), createdMillis },
       this.watermarksIn(historyDaysMax) + 1,
     );
+    this.addedMillis.set(state.shard, nowMillis);
     return undefined;
   }
 
