@@ -15,6 +15,8 @@ export interface BenchmarkContext {
   readonly servers: BenchServers;
   /** Shows the current step, and the finished share of the benchmark (0 to 1) if it is known. */
   readonly progress: (step: string, share?: number) => void;
+  /** Prints a line that the next progress does not replace. */
+  readonly print: (line: string) => void;
   /** For CPU profiles of the regions' processes. */
   readonly profileDirectory?: string | undefined;
   /** Whether Cassandra is a contender of `single-writes`. */
@@ -25,6 +27,8 @@ export interface BenchmarkContext {
   readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
   /** Replaces the length of the phases of `overload`. */
   readonly overload: { readonly seconds?: number };
+  /** Replaces the size of `growth`. */
+  readonly growth: { readonly entities?: number };
   /** Replaces the size of `soak`. */
   readonly soak: { readonly changes?: number; readonly entities?: number };
   /** Replaces parts of the plan of `catch-up`. */

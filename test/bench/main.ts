@@ -28,6 +28,7 @@ import { soakBenchmark } from './benchmarks/soak.js';
 import { tokensBenchmark } from './benchmarks/tokens.js';
 import { uniqueBenchmark } from './benchmarks/unique.js';
 import { writeBenchmark } from './benchmarks/write.js';
+import { growthBenchmark } from './growth/growth.js';
 import type { Mix } from './load/mixed-load-process.js';
 import { describeMachine, loadAverage, machineCpuMicros, treeCpuMicros } from './machine.js';
 import { renderPlot } from './plot.js';
@@ -54,6 +55,7 @@ const benchmarks: readonly Benchmark[] = [
   overloadBatchesBenchmark,
   soakBenchmark,
   publishBenchmark,
+  growthBenchmark,
 ];
 
 const usage = `usage: npm run bench -- [options]
@@ -70,7 +72,8 @@ const usage = `usage: npm run bench -- [options]
   --baseline DIR   for single-writes and ordinary-load: compare with the built checkout of Atoll in DIR
   --seconds N      for overload: length of each phase (default 30)
   --changes N      for soak: acknowledged changes (default 2000000)
-  --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000)
+  --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000);
+                   for growth: entities that it loads (default 1000000)
   --partition N    for catch-up: seconds of the network partition (default 60)
   --regions N      for catch-up and ordinary-load: 2 (default) or 3
   --rate N         for catch-up: writes per second in each region (default 250);
@@ -145,7 +148,8 @@ function readArguments() {
     ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
   };
   const overload = values.seconds === undefined ? {} : { seconds: readCount('--seconds', values.seconds) };
-  return { ...values, driver, stack: descriptor, soak, catchUp, ordinaryLoad, overload } as const;
+  const growth = { entities: soak.entities };
+  return { ...values, driver, stack: descriptor, soak, growth, catchUp, ordinaryLoad, overload } as const;
 }
 
 /** Percentages that the text leaves out keep their default. */
@@ -188,7 +192,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
   try {
     const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
-    const { driver, profile: profileDirectory, soak, catchUp, ordinaryLoad, overload } = options;
+    const { driver, profile: profileDirectory, soak, growth, catchUp, ordinaryLoad, overload } = options;
     for (const { name, run, allowsOtherWork = false } of benchmarks.filter(
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
@@ -198,12 +202,15 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         servers,
         profileDirectory,
         soak,
+        growth,
         catchUp,
         hasCassandra: options.cassandra,
         baseline: options.baseline,
         ordinaryLoad,
         overload,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
+        print: (line: string) =>
+          void process.stderr.write(`${process.stderr.isTTY ? clearLine : ''}${name}: ${line}\n`),
       } as const;
       // Before the clean-up: the CPU time of a server that ends with its parent would count as other work.
       const measure: typeof run = (own) =>

@@ -39,6 +39,7 @@ const allNames = [
   'overload-batches',
   'soak',
   'publish',
+  'growth',
 ];
 /**
  * Both sizes run each benchmark with `--smoke`. The short size runs the three that use most of the shared code: `requests`
@@ -118,6 +119,8 @@ describe('the benchmarks', () => {
         if (name === 'catch-up')
           expect(targets.find(({ what }) => what.startsWith('regions that differ'))?.measured).toBe('0');
         if (name === 'publish') expect(figures['outage']).toMatchObject({ missing: 0 });
+        if (name === 'growth')
+          expect(targets.find(({ what }) => what === 'failed steps')?.measured, notes.join('\n')).toBe('0');
         if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
       }
     },

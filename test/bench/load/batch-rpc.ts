@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { fromJSON, type MessageTypeDefinition } from '@grpc/proto-loader';
 
@@ -98,6 +99,29 @@ export function openBatchRpc(address: string): BatchRpc {
       }),
     close: () => client.close(),
   };
+}
+
+const retryMillis = 200;
+/** A change that is rejected for this long ends the load. */
+const rejectedMillisMax = 120_000;
+
+/** Retries until all changes are written. @returns the new session token, and the error codes of all attempts */
+export async function writeAll(
+  client: BatchRpc,
+  changes: readonly ChangeMessage[],
+  token: string | undefined,
+) {
+  const deadline = performance.now() + rejectedMillisMax;
+  const errors: string[] = [];
+  for (let left = changes; ; await sleep(retryMillis)) {
+    const attempt = await client.write(left, token);
+    token = attempt.session ?? token;
+    errors.push(...attempt.errors.filter((code) => code !== undefined));
+    left = left.filter((_, at) => attempt.errors[at] !== undefined);
+    if (left.length === 0) return { token, errors };
+    if (performance.now() > deadline)
+      throw new Error(`changes are rejected: ${[...new Set(errors)].join(', ')}`);
+  }
 }
 
 /** The reason in the rich status. An error without one comes from below the service. */

@@ -1,6 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { newMutationId } from '@atoll/client';
-import { openBatchRpc, type BatchRpc, type ChangeMessage } from './batch-rpc.js';
+import { openBatchRpc, writeAll, type ChangeMessage } from './batch-rpc.js';
 import { generateLoad, type LoadResult, type Send } from './generator.js';
 
 export interface CartWrites {
@@ -24,9 +23,6 @@ const linesPerCart = 3;
 /** One of this many requests retries its first changes in another region, as after a failover. */
 const requestsPerRetry = 10;
 const retriedChanges = 10;
-const retryMillis = 200;
-/** A change that is rejected for this long ends the load. */
-const rejectedMillisMax = 120_000;
 
 /**
  * Adds 1 to a line of each cart in turn. Each session moves between the regions. After six rounds each region has written each line,
@@ -63,21 +59,6 @@ export async function writeCarts({ regions, carts, from, to }: CartWrites): Prom
     return { seconds, errors, retried };
   } finally {
     for (const { client } of targets) client.close();
-  }
-}
-
-/** Retries until all changes are written. @returns the new session token, and the error codes of all attempts */
-async function writeAll(client: BatchRpc, changes: readonly ChangeMessage[], token: string | undefined) {
-  const deadline = performance.now() + rejectedMillisMax;
-  const errors: string[] = [];
-  for (let left = changes; ; await sleep(retryMillis)) {
-    const attempt = await client.write(left, token);
-    token = attempt.session ?? token;
-    errors.push(...attempt.errors.filter((code) => code !== undefined));
-    left = left.filter((_, at) => attempt.errors[at] !== undefined);
-    if (left.length === 0) return { token, errors };
-    if (performance.now() > deadline)
-      throw new Error(`changes are rejected: ${[...new Set(errors)].join(', ')}`);
   }
 }
 
