@@ -30,7 +30,7 @@ export async function writeOrder(
   assert.ok(changed, `the write has not changed ${id}`);
 }
 
-/** After a checkpoint, the first change of a page writes the whole page to the WAL. A usual write finds its pages changed. */
+/** After a checkpoint, the first change of a page writes the whole page to the WAL. */
 export async function measureWrites(deployment: Deployment): Promise<void> {
   await warmUpWrites(deployment);
   await checkpoint(deployment);
@@ -87,11 +87,20 @@ async function checkpoint({ near }: Deployment): Promise<void> {
 }
 
 async function recordWrites(deployment: Deployment, name: string, send: Send): Promise<void> {
-  const { context, record } = deployment;
+  const { context, near, record } = deployment;
   const load = { perSecond: writesPerSecond, seconds: requestsByScale[context.scale] / writesPerSecond };
+  const url = superuserUrl(near.settings.postgresUrl);
+  await query(url, 'create extension if not exists pg_walinspect schema public');
+  const [start] = await query(url, 'select pg_current_wal_flush_lsn() as lsn');
   const result = await measure(context, [], () => generateLoad(load, send));
   recordLatency(deployment, name, result);
   record(`${name}, WAL B`, result.costs.walBytes ?? NaN);
+  // So soon after a checkpoint, even a repeated write can be the first to change some page.
+  const [images] = await query(
+    url,
+    `select sum(fpi_size) as bytes from pg_get_wal_stats('${String(start?.['lsn'])}', pg_current_wal_flush_lsn())`,
+  );
+  record(`${name}, of that page images, B`, Number(images?.['bytes']) / result.count);
 }
 
 async function recordReads(deployment: Deployment, name: string, send: Send): Promise<void> {
