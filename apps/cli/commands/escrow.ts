@@ -124,8 +124,7 @@ function showRun(output: Output, run: EscrowRun, advice?: string): number {
       output.say(`${type}/${id}: ${actor} may spend ${spend} and add ${increment}${done ? '; moved' : ''}`);
     if (run.found > run.counters.length) output.say(`and ${run.found - run.counters.length} more`);
     output.say(`${run.found} ${run.found === 1 ? 'counter' : 'counters'}`);
-    if (run.applied && !isDone)
-      output.say(`The units of ${run.found - run.moved} have not moved yet. Run the command again.`);
+    if (run.applied && !isDone) output.say(`Not moved yet: ${run.found - run.moved}. Run the command again.`);
     if (!run.applied) output.say(dryRunNote);
     else if (advice !== undefined) output.say(advice);
   });

@@ -1,10 +1,12 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey } from '@atoll/core/events/event.js';
 import { counter, defineAtoll, entity } from '@atoll/schema';
 import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
 import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { sleep } from '../ports/clock.js';
 
 const { entityTypes: types } = defineAtoll({ entities: { note: entity({ fields: { count: counter() } }) } });
 const regions = ['us', 'eu'];
@@ -83,3 +85,34 @@ it.each(['a', 'b', 'c'])('reports the entity %s if its only event is missing', a
   removeEvents(world.databases.get('us')!.shard(0), { type: 'note', id }, () => true);
   expect(await listChanged(world, period)).toContain(`${id}: entity_damaged`);
 });
+
+it('reports an entity whose row is missing', async () => {
+  const world = await MemoryWorld.started({ regions, types });
+  const period = await write(world, ['a', 'b', 'c']);
+  world.databases.get('us')!.entities.delete(entityKey({ type: 'note', id: 'b' }));
+  expect(await listChanged(world, period)).toEqual(['a', 'b: entity_damaged', 'c']);
+});
+
+it.each(['eventRows', 'changedIds'] as const)(
+  'answers within the maximum wait if %s is slow',
+  async (name) => {
+    const world = await MemoryWorld.started({ regions, types, shards: 16 });
+    const ids = Array.from({ length: 30 }, (_, id) => `${10 + id}`);
+    const period = await write(world, ids);
+    const read = MemoryEventStore.prototype[name];
+    vi.spyOn(MemoryEventStore.prototype, name).mockImplementation(async function (
+      this: MemoryEventStore,
+      ...args: unknown[]
+    ) {
+      await sleep(world.clock, 100);
+      return Reflect.apply(read, this, args);
+    });
+    const deadlineMillis = world.clock.monotonicMillis() + 1_500;
+    const query = { type: 'note', period, limit: 1, bytesMax: 1e6 };
+    const { entities } = await world.run(
+      world.region('us').pointInTime.changed(query, { maxWaitMillis: 1_500 }),
+    );
+    expect(entities).toMatchObject([{ entity: { id: '10' }, inPeriod: { summary: {} } }]);
+    expect(world.clock.monotonicMillis()).toBeLessThan(deadlineMillis);
+  },
+);

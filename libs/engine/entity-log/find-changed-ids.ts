@@ -25,19 +25,21 @@ const statementEventsMax = 5_000;
 /**
  * The next entities of a type that have events in a period.
  *
- * @returns `undefined` if the period has too many events, or the log does not have all of them
+ * @returns `undefined` if the period has too many events, the log does not have all of them, or the search was stopped
  * @throws LogUnavailable
  */
 export async function findChangedIds(
   context: RegionContext,
   cuts: PeriodCuts,
   page: IdPage,
+  shouldStop: () => boolean,
 ): Promise<readonly string[] | undefined> {
-  const parts = await partsOfPeriod(context, cuts, page.type);
+  const parts = await partsOfPeriod(context, cuts, page.type, shouldStop);
   if (!parts) return undefined;
   let ids: readonly string[] = [];
   for (const part of parts) {
     for (let { from } = part; from <= part.to; from += statementEventsMax) {
+      if (shouldStop()) return undefined;
       const to = Math.min(part.to, from + statementEventsMax - 1);
       const found = await context.log.events.changedIds({ ...part, from, to }, page);
       if (found.events < to - from + 1) return undefined;
@@ -47,17 +49,19 @@ export async function findChangedIds(
   return ids;
 }
 
-/** @returns `undefined` if the period has too many events, or if compaction of the type has reached it */
+/** @returns `undefined` if the period has too many events, compaction of the type has reached it, or the search was stopped */
 async function partsOfPeriod(
   { log, limits }: RegionContext,
   { start, end }: PeriodCuts,
   type: string,
+  shouldStop: () => boolean,
 ): Promise<readonly StreamPart[] | undefined> {
   const parts: StreamPart[] = [];
   let events = 0;
   // The cursors in memory can be behind those in the database if another process owns the shard.
   for (const [shard, cursors] of await log.shards.cursors()) {
     for (const { actor, stored } of cursors) {
+      if (shouldStop()) return undefined;
       const { last, next } = await start.edge(shard, actor, stored);
       if (last === stored) continue;
       // This is read after the edge, so it covers a compaction at the same time. A later one leaves a gap in the part.

@@ -19,7 +19,7 @@ import { isCausal } from '@atoll/core/sessions/level.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { findChangedIds } from '../entity-log/find-changed-ids.js';
-import { compacted, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
+import { compacted, damagedRow, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
 import { TimeCut } from '../entity-log/time-cut.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import { sleep } from '../ports/clock.js';
@@ -42,6 +42,9 @@ export interface PointInTimeReadsParts {
   readonly entities: CommittedEntities;
   readonly cursors: RegionCursors;
 }
+
+/** An entity that may have changed in a period. It has no state if the log has applied events of it, and its row is missing. */
+type Candidate = Pick<StateRow, 'entity' | 'shard'> & { readonly state: string | undefined };
 
 /** The size limit of one statement in a search for changed entities. Decoding its states takes some milliseconds. */
 const scanBytesMax = 1024 * 1024;
@@ -112,25 +115,33 @@ export class PointInTimeReads {
     const cut = new TimeCut(this.context, this.parts.cursors, period.sinceMillis - 1);
     const cuts = { start: cut, end: new TimeCut(this.context, this.parts.cursors, period.untilMillis) };
     const idPage = { type: query.type, after, limit: limits.adminPageRows };
-    const ids = query.id === undefined ? await findChangedIds(this.context, cuts, idPage) : undefined;
+    const leftMillis = (): number => deadlineMillis - clock.monotonicMillis();
+    // A slow search in the log gives way to the scan, which can end its page after any entity.
+    const isSlow = (): boolean => leftMillis() <= maxWaitMillis / 2;
+    const ids = query.id === undefined ? await findChangedIds(this.context, cuts, idPage, isSlow) : undefined;
     // The time of the page begins after that search. Otherwise a slow search would leave one entity for each page.
-    const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, maxWaitMillis / 2);
-    const entities: ChangedEntity[] = [];
-    let bytes = 0;
-    for await (const { entity, shard, state } of ids ? this.statesOf(query.type, ids) : this.states(query)) {
+    const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, leftMillis() / 2);
+    const examine = async ({ entity, shard, state }: Candidate): Promise<ChangedEntity | undefined> => {
+      if (state === undefined) {
+        const inPeriod = errorOf(damagedRow(entity, 'is missing'));
+        return { entity, shard, value: undefined, seen: emptyVector, inPeriod };
+      }
       const present = decodeStoredState(entity, state);
       // Erased values must not be shown, so the period begins after the erased events at the earliest.
       const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
-      const logged = { type, entity, shard, present };
-      const changed = covers(start, present.seen)
-        ? undefined
-        : await this.describe(logged, period, start, deadlineMillis);
+      if (covers(start, present.seen)) return undefined;
+      return this.describe({ type, entity, shard, present }, period, start, deadlineMillis);
+    };
+    const entities: ChangedEntity[] = [];
+    let bytes = 0;
+    for await (const candidate of ids ? this.statesOf(query.type, ids) : this.states(query)) {
+      const changed = await examine(candidate);
       if (changed) {
         entities.push(changed);
         bytes += memoryOf(changed);
       }
       const isFull = entities.length === limit || bytes >= bytesMax || clock.monotonicMillis() > endMillis;
-      if (isFull) return { entities, next: entity.id };
+      if (isFull) return { entities, next: candidate.entity.id };
     }
     return { entities, next: ids?.length === idPage.limit ? ids.at(-1) : undefined };
   }
@@ -202,22 +213,22 @@ export class PointInTimeReads {
     throw new OperatingError('event_not_found', detail);
   }
 
-  private async *statesOf(type: string, ids: readonly string[]): AsyncGenerator<StateRow, void> {
+  private async *statesOf(type: string, ids: readonly string[]): AsyncGenerator<Candidate, void> {
     for (const left = ids.map((id) => ({ type, id })); left.length > 0;) {
       const found = await this.context.log.entities.states(left, scanBytesMax);
       for (const [at, entity] of left.splice(0, found.length).entries()) {
         const state = found[at]?.state;
         // An entity has no row while all its events are unapplied.
-        if (state !== undefined) yield { entity, shard: this.parts.entities.shardOf(entity), state };
+        if (state !== undefined || found[at]?.isRowMissing)
+          yield { entity, shard: this.parts.entities.shardOf(entity), state };
       }
     }
   }
 
-  private async *states({ type, id, after }: ChangedQuery): AsyncGenerator<StateRow, void> {
+  private async *states({ type, id, after }: ChangedQuery): AsyncGenerator<Candidate, void> {
     const { log, clock, limits } = this.context;
     if (id !== undefined) {
-      if (after === undefined)
-        yield* (await log.entities.prepare({ entities: [{ type, id }], mutations: [] })).entities;
+      if (after === undefined) yield* this.statesOf(type, [id]);
       return;
     }
     for (;;) {
