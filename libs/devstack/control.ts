@@ -1,7 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { call, serveCalls, type Call } from './control-socket.js';
+import { call, serveCalls, type Call } from './control-calls.js';
 import type { LinkControls, LinkStatus } from './faults/region-link.js';
 import {
   databaseFaults,
@@ -15,10 +16,10 @@ import {
   type StackDescriptor,
 } from './dev-stack.js';
 import { DevStackError, needsServers } from './errors.js';
-import { runDirectoryOfHolder } from './processes/stack-resources.js';
-import { lockPaths, portBaseDefault } from './ports.js';
+import { portBaseDefault } from './ports.js';
+import { listStackDirectories } from './stack-directories.js';
 
-/** The file in a stack's run directory from which other processes learn its addresses. */
+/** The file in a stack's directory from which other processes learn its addresses. */
 const descriptorFile = 'stack.json';
 
 type Method = 'kill' | 'start' | 'pid' | 'grpcTarget' | 'link' | 'cloneDatabase' | keyof DatabaseFaults;
@@ -51,17 +52,17 @@ async function execute(stack: RunningStack, { method, args }: Call): Promise<unk
 
 /** Lets other processes of this user control the stack. Returns a function that ends this. */
 export function serveControls(stack: RunningStack): Promise<() => Promise<void>> {
-  return serveCalls(stack.descriptor.controlSocket, (call) => execute(stack, call));
+  return serveCalls(stack.descriptor, 'stack', (call) => execute(stack, call));
 }
 
-/** Lets `findStack` find the stack. */
-export function writeDescriptor(descriptor: StackAddresses): void {
-  const path = join(dirname(descriptor.controlSocket), descriptorFile);
+/** Lets `findStack` find the stack. The directory is that of its `Reservation`. */
+export function writeDescriptor(directory: string, descriptor: StackAddresses): void {
+  const path = join(directory, descriptorFile);
   writeFileSync(path, JSON.stringify(descriptor), { mode: 0o600 });
 }
 
-function callsTo({ controlSocket }: StackAddresses) {
-  const request = (method: Method, ...args: unknown[]) => call(controlSocket, { method, args });
+function callsTo(descriptor: StackAddresses) {
+  const request = (method: Method, ...args: unknown[]) => call(descriptor, 'stack', { method, args });
   const run = async (method: Method, ...args: unknown[]): Promise<void> => {
     await request(method, ...args);
   };
@@ -124,14 +125,42 @@ export function serversOf({ descriptor }: RunningStack, subject = 'this operatio
  * @throws DevStackError `not_found` if there is none
  */
 export function findStack(portBase: number = portBaseDefault): RunningStack {
-  const directory = runDirectoryOfHolder(lockPaths(portBase)[0] ?? '');
-  if (directory !== undefined) {
+  for (const { path } of listStackDirectories().filter((directory) => directory.portBase === portBase)) {
     try {
-      const descriptor = parseJson(readFileSync(join(directory, descriptorFile), 'utf8')) as StackAddresses;
-      if (descriptor.portBase === portBase) return attachLinks(descriptor);
+      const descriptor = parseJson(readFileSync(join(path, descriptorFile), 'utf8')) as StackAddresses;
+      if (hasProcess(descriptor.pid)) return attachLinks(descriptor);
     } catch {
       // It is starting or stopping.
     }
   }
   throw new DevStackError('not_found', `no development stack runs with port base ${portBase}`);
+}
+
+/** An ended process can keep its pid: in a container, often nothing collects its exit code. */
+const exitMillisMax = 2_000;
+
+/**
+ * Stops a stack like Ctrl-C, and waits until the process that started it has ended.
+ *
+ * @throws DevStackError `not_found` if it no longer runs
+ */
+export async function stopOwner({ descriptor }: RunningStack): Promise<void> {
+  try {
+    await call(descriptor, 'owner', { method: 'stop', args: [] });
+  } catch (error) {
+    // The process does not respond. Its exit closes the connection.
+    const { code = '' } = ((error as Error).cause ?? {}) as NodeJS.ErrnoException;
+    if (!['ECONNRESET', 'ECONNABORTED'].includes(code)) throw error;
+  }
+  const deadline = performance.now() + exitMillisMax;
+  while (hasProcess(descriptor.pid) && performance.now() < deadline) await sleep(10);
+}
+
+/** Signal 0 only checks the pid, on every system. */
+function hasProcess(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
 }

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { DevStackError } from './errors.js';
 
@@ -46,7 +47,7 @@ export function delayBetween(matrix: DelayMatrix, from: string, to: string): Del
 function parseFile(path: string): DelayMatrix {
   let text: string;
   try {
-    text = readFileSync(path, 'utf8');
+    text = decodeTextFile(readFileSync(path));
   } catch (cause) {
     throw new DevStackError(
       'bad_option',

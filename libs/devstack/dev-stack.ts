@@ -24,11 +24,13 @@ interface RegionDescriptor extends RegionWithPorts {
 /** Everything another process needs to use a running stack, with servers or in memory, as plain data for JSON. */
 export interface StackAddresses {
   readonly hasServers: boolean;
-  /** The process that started the stack. SIGTERM stops both. */
+  /** The process that started the stack. */
   readonly pid: number;
   readonly portBase: number;
-  /** Path of a Unix socket that only the user of the stack can open. */
-  readonly controlSocket: string;
+  /** The secret that each call of the stack's controls must have. */
+  readonly controlToken: string;
+  /** The temporary directory with the logs and the data. */
+  readonly runDirectory: string;
   readonly logDirectory: string;
   readonly regions: readonly RegionWithPorts[];
 }

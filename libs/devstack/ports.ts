@@ -1,9 +1,4 @@
-import { chmodSync, mkdirSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir, userInfo } from 'node:os';
-import { join } from 'node:path';
-import { DevStackError } from './errors.js';
-import type { StackResources } from './processes/stack-resources.js';
 
 /** The first port of a development stack, if no other is given. */
 export const portBaseDefault = 7400;
@@ -83,6 +78,14 @@ export function planPorts(regions: readonly string[], base: number): PortPlan {
   };
 }
 
+/** `owner` stops the process that started the stack, `stack` controls links and servers, and `regions` their services. */
+export const controlNames = ['owner', 'stack', 'regions'] as const;
+export type ControlName = (typeof controlNames)[number];
+
+export function controlPort(base: number, name: ControlName): number {
+  return base + 1 + controlNames.indexOf(name);
+}
+
 /** The port for a debugger of the process `index` (from 0) of the inspected region. There is room for 10. */
 export function inspectorPort(base: number, index: number): number {
   return base + 70 + index;
@@ -117,103 +120,13 @@ function portsOf(plan: PortPlan): { port: number; use: string }[] {
     { port: kafka, use: `the Kafka link ${from}->${to}` },
     { port: grpc, use: `the gRPC link ${from}->${to}` },
   ]);
-  return [{ port: plan.console, use: 'the console' }, ...regions, ...links];
+  const controls = (['stack', 'regions'] as const).map((name) => ({ port: controlPort(plan.base, name), use: 'the controls' }));
+  return [{ port: plan.console, use: 'the console' }, ...controls, ...regions, ...links];
 }
 
-async function firstInUse(plan: PortPlan): Promise<{ port: number; use: string } | undefined> {
+/** The first port of the plan on which a process listens, apart from the `owner` control port. */
+export async function firstInUse(plan: PortPlan): Promise<{ port: number; use: string } | undefined> {
   const all = portsOf(plan);
   const free = await Promise.all(all.map(({ port }) => isFree(port)));
   return all.find((_, index) => free[index] === false);
-}
-
-/** The directory of the port locks. All users share it if possible, because they share the ports. */
-function lockDirectory(): string {
-  const common = join(tmpdir(), 'atoll-ports');
-  try {
-    // An existing one may be a link of another user, to a directory of this user.
-    const isNew = mkdirSync(common, { recursive: true }) !== undefined;
-    if (isNew) chmodSync(common, 0o1777);
-    return common;
-  } catch {
-    const own = `${common}-${userInfo().uid}`;
-    mkdirSync(own, { recursive: true });
-    return own;
-  }
-}
-
-/** A lock file for each hundred of ports, so that overlapping blocks exclude each other. */
-export function lockPaths(base: number): string[] {
-  const directory = lockDirectory();
-  const first = Math.floor(base / 100);
-  const last = Math.floor((base + portBlockSize - 1) / 100);
-  return Array.from({ length: last - first + 1 }, (_, index) =>
-    join(directory, `${(first + index) * 100}.lock`),
-  );
-}
-
-/** Locks a whole block, or returns false. */
-async function lockBlock(resources: StackResources, base: number): Promise<boolean> {
-  const taken: string[] = [];
-  for (const path of lockPaths(base)) {
-    const isOurs = await resources.lock(path).catch(() => false);
-    if (!isOurs) {
-      for (const one of taken) resources.unlock(one);
-      return false;
-    }
-    taken.push(path);
-  }
-  return true;
-}
-
-function unlockBlock(resources: StackResources, base: number): void {
-  for (const path of lockPaths(base)) resources.unlock(path);
-}
-
-/**
- * Reserves the ports of a stack from `portBase`. If that is 0, it chooses a free block between 10000 and 32500, below the
- * ports that the kernel assigns to outgoing connections.
- *
- * @throws DevStackError `port_in_use`
- */
-export async function reservePorts(options: {
-  readonly regions: readonly string[];
-  readonly portBase: number;
-  readonly resources: StackResources;
-}): Promise<PortPlan> {
-  const { regions, portBase, resources } = options;
-  return portBase === 0 ? reserveFreeBlock(regions, resources) : reserveBlockAt(regions, portBase, resources);
-}
-
-async function reserveBlockAt(
-  regions: readonly string[],
-  base: number,
-  resources: StackResources,
-): Promise<PortPlan> {
-  const advice = 'stop it, or choose other ports with --port-base';
-  if (!(await lockBlock(resources, base))) {
-    const range = `${base} to ${base + portBlockSize - 1}`;
-    throw new DevStackError('port_in_use', `another development stack uses the ports ${range}: ${advice}`);
-  }
-  const plan = planPorts(regions, base);
-  const busy = await firstInUse(plan);
-  if (busy !== undefined) {
-    throw new DevStackError(
-      'port_in_use',
-      `port ${busy.port} (${busy.use}) is used by another program: ${advice}`,
-    );
-  }
-  return plan;
-}
-
-async function reserveFreeBlock(regions: readonly string[], resources: StackResources): Promise<PortPlan> {
-  const blocks = Array.from({ length: 75 }, (_, index) => 10_000 + index * portBlockSize);
-  // A random start separates stacks that start together, and keeps clients of a stopped stack away from the next one.
-  const start = Math.floor(Math.random() * blocks.length);
-  for (const base of [...blocks.slice(start), ...blocks.slice(0, start)]) {
-    if (!(await lockBlock(resources, base))) continue;
-    const plan = planPorts(regions, base);
-    if ((await firstInUse(plan)) === undefined) return plan;
-    unlockBlock(resources, base);
-  }
-  throw new DevStackError('port_in_use', 'no free block of ports between 10000 and 32500');
 }

@@ -3,7 +3,7 @@ import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { databaseFaults, type DatabaseFaults, type StackPart } from './dev-stack.js';
-import { makeOpenDirectory } from './processes/directories.js';
+import { makeOpenDirectory } from './system/directories.js';
 import { DevStackError } from './errors.js';
 import {
   backUpPostgres,

@@ -5,10 +5,11 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { startStack, type StackOptions } from './stack.js';
+import { raiseSignal } from './system/signals.js';
 
 const format = (document: object): string => `${JSON.stringify(document, null, 2)}\n`;
 
-process.stdin.once('close', () => process.kill(process.pid, 'SIGTERM')).resume();
+process.stdin.once('close', () => raiseSignal('SIGTERM')).resume();
 try {
   const { descriptor } = await startStack({
     ...(parseJson(process.argv[2] ?? '{}') as StackOptions),

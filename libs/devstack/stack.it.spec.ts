@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { readdirSync, statSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import pg from 'pg';
@@ -134,7 +134,7 @@ describe('a stack of two regions', () => {
       const url = `postgres://postgres:${guess}@127.0.0.1:${ports.postgres}/atoll`;
       await expect(query(url, 'select 1')).rejects.toThrow(/password/);
     }
-    const runDirectory = dirname(stack.descriptor.controlSocket);
+    const runDirectory = stack.descriptor.runDirectory;
     const readable = readdirSync(runDirectory, { withFileTypes: true })
       .filter((entry) => entry.isFile() && (statSync(join(runDirectory, entry.name)).mode & 0o077) !== 0)
       .map(({ name }) => name);

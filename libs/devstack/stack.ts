@@ -1,4 +1,6 @@
+import { chmodSync, mkdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
+import { userInfo } from 'node:os';
 import { join, resolve } from 'node:path';
 import {
   findLink,
@@ -17,17 +19,19 @@ import {
   type StackDescriptor,
   type StackPart,
 } from './dev-stack.js';
-import { makeOpenDirectory } from './processes/directories.js';
-import { settleAll } from './processes/settle-all.js';
-import { makeRunDirectory, runOnce, stopAtSignals } from './processes/stack-run.js';
+import { makeOpenDirectory, makeTemporaryDirectory } from './system/directories.js';
+import { settleAll } from './system/settle-all.js';
+import { runOnce, stopAtSignals } from './system/signals.js';
+import { otherUser, reachableTmpdir } from './programs/cache-directory.js';
 import type { FoundProgram } from './programs/find-programs.js';
 import { providePrograms, ProgramsMissing } from './programs/provide-programs.js';
 import { stackPrograms } from './programs/stack-programs.js';
 import { postgresUrl } from './servers/postgres.js';
-import { DevStackError } from './errors.js';
+import { DevStackError, serversNeedWsl } from './errors.js';
 import { prepareKafka } from './servers/kafka-template.js';
 import { StackResources } from './processes/stack-resources.js';
-import { reservePorts, type PortPlan } from './ports.js';
+import type { PortPlan } from './ports.js';
+import { reservePorts, type Reservation } from './reserve-ports.js';
 import { newPassword, preparePostgres } from './servers/postgres-template.js';
 import { identify } from './processes/processes.js';
 import { startCleanupWatcher } from './processes/cleanup-watcher.js';
@@ -49,6 +53,7 @@ interface StartContext {
   readonly password: string;
   readonly resources: StackResources;
   readonly ports: PortPlan;
+  readonly controlToken: string;
   readonly dataDirectory: string;
   readonly logDirectory: string;
 }
@@ -67,16 +72,19 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
   const resources = new StackResources(runDirectory, options.persist !== undefined);
   const watcher = await startCleanupWatcher(runDirectory);
   const closers: (() => Promise<void>)[] = [];
+  let reservation: Reservation | undefined;
   const stop = runOnce(async () => {
     resources.close();
     await Promise.allSettled(closers.map((close) => close()));
-    await watcher.finish();
+    await watcher.finish().finally(() => reservation?.release());
   });
   const removeHandlers = options.handleSignals ? stopAtSignals(stop) : () => undefined;
   try {
     const me = identify(process.pid);
     resources.setHolders(me === undefined ? [watcher.identity] : [me, watcher.identity]);
-    const ports = await reservePorts({ ...options, resources });
+    reservation = await reservePorts({ ...options, serverLocks: resources });
+    const { ports, controlToken, directory } = reservation;
+    resources.addTemporaryDirectory(directory);
     const dataDirectory = await chooseDataDirectory(options, resources);
     const context = {
       options,
@@ -84,6 +92,7 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
       password: newPassword(),
       resources,
       ports,
+      controlToken,
       dataDirectory,
       logDirectory,
     };
@@ -92,7 +101,7 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
     const servers = await startServers(context);
     const stack = assemble({ context, links, servers, stop: () => stop().finally(removeHandlers) });
     closers.push(await serveControls(stack));
-    writeDescriptor(stack.descriptor);
+    writeDescriptor(directory, stack.descriptor);
     return stack;
   } catch (error) {
     await stop().finally(removeHandlers);
@@ -100,13 +109,24 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
   }
 }
 
+/** Creates the temporary directory of a stack, and one for its logs in it. */
+function makeRunDirectory(): { readonly runDirectory: string; readonly logDirectory: string } {
+  const runDirectory = makeTemporaryDirectory('atoll-', reachableTmpdir(otherUser));
+  chmodSync(runDirectory, 0o711); // the user of Postgres may pass through, only the owner may read
+  const logDirectory = join(runDirectory, 'logs');
+  mkdirSync(logDirectory, { mode: 0o700 });
+  return { runDirectory, logDirectory };
+}
+
 type StackPrograms = Partial<Record<ReturnType<typeof stackPrograms>[number], FoundProgram>>;
 
 /** @throws DevStackError `program_missing`, before anything is started */
 async function findStackPrograms({ external, progress }: ResolvedStackOptions): Promise<StackPrograms> {
+  if (process.platform === 'win32') throw new DevStackError('program_missing', serversNeedWsl);
   const servers = Object.values(external);
   const postgres = servers.some(({ postgresUrl: url }) => url === undefined);
   const kafka = servers.some(({ kafkaBrokers }) => kafkaBrokers === undefined);
+  if (postgres) requireUserName();
   try {
     return await providePrograms(stackPrograms({ postgres, kafka }), progress.note);
   } catch (cause) {
@@ -114,6 +134,19 @@ async function findStackPrograms({ external, progress }: ResolvedStackOptions): 
     const instead =
       'Or use your own servers: set ATOLL_DEV_POSTGRES_<REGION> and ATOLL_DEV_KAFKA_<REGION> for every region.';
     throw new DevStackError('program_missing', `${cause.message}\n${instead}`, { cause });
+  }
+}
+
+/** `initdb` fails for a user without a name, as under `docker run -u 1234`. */
+function requireUserName(): void {
+  try {
+    userInfo();
+  } catch (cause) {
+    throw new DevStackError(
+      'program_missing',
+      `Postgres needs a user with a name: add the user ${process.getuid?.()} to /etc/passwd, or run as another user.`,
+      { cause },
+    );
   }
 }
 
@@ -243,7 +276,7 @@ async function prepareKafkaServers(context: StartContext): Promise<CreateServer>
 }
 
 function describe(context: StartContext): StackDescriptor {
-  const { options, ports, resources, logDirectory } = context;
+  const { options, ports, controlToken, resources, logDirectory } = context;
   const regions = options.regions.map((region) => {
     const own = portsOf(context, region);
     const external = options.external[region];
@@ -260,8 +293,8 @@ function describe(context: StartContext): StackDescriptor {
       ports: own,
     };
   });
-  const controlSocket = join(resources.runDirectory, 'control');
-  return { hasServers: true, pid: process.pid, portBase: ports.base, controlSocket, logDirectory, regions };
+  const { runDirectory } = resources;
+  return { hasServers: true, pid: process.pid, portBase: ports.base, controlToken, runDirectory, logDirectory, regions };
 }
 
 function assemble(parts: {

@@ -13,7 +13,7 @@ import type { GenericContainer, StartedTestContainer } from 'testcontainers';
 import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { progressTo } from '@atoll/devstack/progress.js';
-import { settleAll } from '@atoll/devstack/processes/settle-all.js';
+import { settleAll } from '@atoll/devstack/system/settle-all.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { atollCli } from './programs.js';
 import { readPublicTopic } from './read-public-topic.js';

@@ -18,7 +18,7 @@ export async function spawnStack(
   { file, args, env }: Program,
   onProgress: (line: string) => void,
 ): Promise<{ readonly stack: RunningStack; readonly stop: () => Promise<void> }> {
-  const child = spawn(file, args, { env, stdio: ['pipe', 'pipe', 'pipe'] });
+  const child = spawn(file, args, { env, stdio: ['pipe', 'pipe', 'pipe'], windowsHide: true });
   const exited = once(child, 'exit');
   const lines = new RecentLines();
   createInterface({ input: child.stderr }).on('line', (line) => {

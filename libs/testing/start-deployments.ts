@@ -3,7 +3,7 @@ import { serversOf } from '@atoll/devstack/control.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import type { DatabaseFaults } from '@atoll/devstack/dev-stack.js';
 import { DevStackError } from '@atoll/devstack/errors.js';
-import { settleAll } from '@atoll/devstack/processes/settle-all.js';
+import { settleAll } from '@atoll/devstack/system/settle-all.js';
 import { attachRegions } from '@atoll/devstack/regions/region-controls.js';
 import { stackFaults } from '@atoll/devstack/stack-faults.js';
 import { externalEnvironment, type StackOptions } from '@atoll/devstack/stack-options.js';

@@ -11,7 +11,7 @@ import { loadSchema } from '@atoll/cli/dev/schema.js';
 import { withProgress } from '@atoll/cli/terminal/progress.js';
 import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
 import { messageOf } from '@atoll/core/errors.js';
-import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
+import { makeTemporaryDirectory } from '@atoll/devstack/system/directories.js';
 import { startRegions, type ServerRegions } from '@atoll/devstack/regions/start-regions.js';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { rehearse, type DrillReport, type Operation } from '@atoll/testing';

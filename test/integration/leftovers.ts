@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
-import { dirname } from 'node:path';
 import type { DevStack, StackDescriptor } from '@atoll/devstack/dev-stack.js';
-import { lockPaths } from '@atoll/devstack/ports.js';
 import { descendants, identify, isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
+import { serverLockPath } from '@atoll/devstack/reserve-ports.js';
+import { listStackDirectories } from '@atoll/devstack/stack-directories.js';
 
 async function isListening(port: number): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
@@ -37,9 +37,10 @@ export async function findLeftovers(
   const running = processes.filter(isAlive).map(({ pid }) => `process ${pid}`);
   const open: string[] = [];
   for (const port of portsOf(descriptor)) if (await isListening(port)) open.push(`port ${port}`);
-  const locks = lockPaths(descriptor.portBase).filter((path) => existsSync(path));
-  const directory = dirname(descriptor.controlSocket);
-  return [...running, ...open, ...locks, ...(existsSync(directory) ? [directory] : [])];
+  const { portBase, runDirectory } = descriptor;
+  const files = [serverLockPath(portBase), runDirectory].filter((path) => existsSync(path));
+  const directories = listStackDirectories().filter((directory) => directory.portBase === portBase);
+  return [...running, ...open, ...files, ...directories.map(({ path }) => path)];
 }
 
 /** The servers of a stack and all their child processes. */

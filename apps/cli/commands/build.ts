@@ -1,4 +1,4 @@
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CommittedSnapshot, passedVerdict, warnOfUnchecked } from '../schema/committed-snapshot.js';
@@ -25,7 +25,7 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         const { loadSchema, namesOf, requireSchema } = await import('../dev/schema.js');
         const [from, path] = [requireSchema(given), resolve(out)];
-        if (from === path) throw usage(`--out must name another file than the schema ${from}`);
+        if (isSameFile(from, path)) throw usage(`--out must name another file than the schema ${from}`);
         const schema = await loadSchema(from);
         const unchecked = findUnchecked(schema.types);
         warnOfUnchecked(unchecked, output);
@@ -40,4 +40,9 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
         return exitCodes.ok;
       }),
     );
+}
+
+/** Different paths can name one file: through a link, or on Windows and macOS with upper and lower case. */
+function isSameFile(path: string, other: string): boolean {
+  return existsSync(path) && existsSync(other) && realpathSync.native(path) === realpathSync.native(other);
 }

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
-import type { RegionAddress } from '@atoll/devstack/regions/region-process.js';
-import type { RunningRegions } from '@atoll/devstack/regions/running-regions.js';
+import type { RegionAddress, RunningRegions } from '@atoll/devstack/regions/running-regions.js';
+import { raiseSignal } from '@atoll/devstack/system/signals.js';
 import { portBaseDefault } from '../commands/running-stack.js';
 import { serveConsole } from '../console/console-server.js';
 import { CommittedSnapshot } from '../schema/committed-snapshot.js';
@@ -164,7 +164,7 @@ function stepLine(startedAt: number, step: string, millis: number): string {
  * pipe has died.
  */
 function stopWhenInputEnds(): void {
-  process.stdin.once('close', () => process.kill(process.pid, 'SIGTERM')).resume();
+  process.stdin.once('close', () => raiseSignal('SIGTERM')).resume();
 }
 
 /** Returns at once without a terminal. */

@@ -1,8 +1,10 @@
 import { statfs } from 'node:fs/promises';
-import { freemem, homedir, tmpdir } from 'node:os';
+import { freemem, tmpdir } from 'node:os';
 import { dirname } from 'node:path';
 import { createRegionClient } from '@atoll/client/admin';
-import { isFree, planPorts } from '@atoll/devstack/ports.js';
+import { serversNeedWsl } from '@atoll/devstack/errors.js';
+import { controlNames, controlPort, isFree, planPorts } from '@atoll/devstack/ports.js';
+import { homeDirectory } from '@atoll/devstack/programs/cache-directory.js';
 import { findCondaTool } from '@atoll/devstack/programs/conda-forge.js';
 import { findProgram } from '@atoll/devstack/programs/find-programs.js';
 import { programs } from '@atoll/devstack/programs/programs.js';
@@ -48,7 +50,7 @@ export async function runDoctor(
     ...(await checkPrograms()),
     checkMemory(),
     await checkDisk('temporary files', tmpdir()),
-    await checkDisk('home', homedir()),
+    await checkDisk('home', homeDirectory()),
     // A running stack uses the ports itself.
     ...(stack.result === 'ok' ? [] : [await checkPorts(regions, portBase)]),
     stack,
@@ -71,6 +73,7 @@ function checkNode(): Check {
 
 /** Checks Java, Maven and Postgres, which only `--servers` needs. */
 async function checkPrograms(): Promise<readonly Check[]> {
+  if (process.platform === 'win32') return [{ name: 'servers', result: 'warning', found: serversNeedWsl }];
   const tool = findCondaTool();
   return Promise.all(
     (['java', 'maven', 'postgres'] as const).map(async (name): Promise<Check> => {
@@ -97,8 +100,9 @@ function checkMemory(): Check {
 }
 
 async function checkDisk(name: string, directory: string): Promise<Check> {
-  const { bavail, bsize } = await statfs(directory);
-  const free = bavail * bsize;
+  const disk = await statfs(directory).catch((error: Error) => error);
+  if (disk instanceof Error) return { name: `disk, ${name}`, result: 'warning', found: disk.message };
+  const free = disk.bavail * disk.bsize;
   const result = free >= diskBytesMin ? 'ok' : 'warning';
   return { name: `disk, ${name}`, result, found: `${gibibytes(free)} GiB free in ${directory}` };
 }
@@ -112,6 +116,7 @@ async function checkPorts(regions: readonly string[], portBase: number): Promise
   const plan = planPorts(regions, portBase);
   const ports = [
     plan.console,
+    ...controlNames.map((name) => controlPort(portBase, name)),
     ...Object.values(plan.regions).flatMap(
       ({ http, grpc, postgres, kafka, kafkaController, kafkaFromPeer }) => [
         ...[http, grpc, postgres, kafka, kafkaController],

@@ -2,10 +2,11 @@ import { Console } from 'node:console';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import type { OutputChunk, Plugin } from 'rolldown';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
+import { makeTemporaryDirectory } from '@atoll/devstack/system/directories.js';
 import { importSchema, schemaPackage } from '@atoll/region/config/import-schema.js';
 import { isAtoll } from '@atoll/schema/internal';
 import { usage } from '../terminal/exit.js';
@@ -74,7 +75,8 @@ export async function loadSchema(path: string, options: LoadOptions = {}): Promi
       options.files.hasMissingImport = true;
     throw usage(`the schema ${path} does not load: ${describeCause(error, sources)}`);
   } finally {
-    await rm(directory, { recursive: true });
+    // On Windows, a virus scanner can have the new file open.
+    await rm(directory, { recursive: true, maxRetries: 5 });
   }
 }
 
@@ -122,7 +124,7 @@ async function bundle(
 function recordFiles(files: SourceFiles): Plugin {
   return {
     name: 'record-files',
-    load: { filter: { id: { exclude: /\/node_modules\// } }, handler: (id) => files.add(id) },
+    load: { filter: { id: { exclude: /[\\/]node_modules[\\/]/ } }, handler: (id) => files.add(id) },
   };
 }
 
@@ -149,11 +151,16 @@ export function describeCause(error: unknown, sources: readonly string[]): strin
   const errors = errorsOfBundler(error);
   if (errors !== undefined) return errors.map(describeSourceError).join('; ');
   // The CLI runs with source maps. The stack of a syntax error begins with its place.
-  const places = (error.stack ?? '').matchAll(
-    /(?:^(?! )|\(|at )(?:file:\/\/)?([^()\n]+?):(\d+)(?::\d+\)?)?$/gm,
-  );
-  const place = [...places].find(([, file = '']) => sources.includes(file));
-  return place === undefined ? error.message : `${place[1]}:${place[2]}: ${error.message}`;
+  const place = (error.stack ?? '').split('\n').flatMap((line) => placeIn(line, sources) ?? [])[0];
+  return place === undefined ? error.message : `${place}: ${error.message}`;
+}
+
+/** `path:line`, if a line of a stack ends with one of the sources, as a path or as a URL. */
+function placeIn(stackLine: string, sources: readonly string[]): string | undefined {
+  const [, start = '', line] = /^(.*?):(\d+)(?::\d+\)?)?$/.exec(stackLine) ?? [];
+  if (line === undefined) return undefined;
+  const source = sources.find((path) => start.endsWith(path) || start.endsWith(pathToFileURL(path).href));
+  return source && `${source}:${line}`;
 }
 
 /** Describes an error with the first line of the bundler's message. The other lines show the source, in colours. */

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { messageOf } from '@atoll/core/errors.js';
 import { DevStackError, needsServers } from '@atoll/devstack/errors.js';
-import { checkWritable, makeOpenDirectory } from '@atoll/devstack/processes/directories.js';
+import { checkWritable, makeOpenDirectory } from '@atoll/devstack/system/directories.js';
 import type { RegionsOptions, RunningRegions } from '@atoll/devstack/regions/running-regions.js';
 import { startMemoryRegions } from '@atoll/devstack/regions/start-memory-regions.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
@@ -142,7 +142,7 @@ async function startInMemory(flags: StackFlags, parts: StartParts): Promise<Star
 
 async function startWithServers(flags: StackFlags, parts: StartParts): Promise<StartedStack> {
   const { module } = await parts.schema();
-  // Loaded on demand: regions in memory start faster without it.
+  // Loaded on demand: regions in memory must not load the code for servers.
   const { startRegions } = await import('@atoll/devstack/regions/start-regions.js');
   const running = await startRegions({
     ...sharedOptions(flags, parts),

@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, globSync, realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Command } from 'commander';
@@ -37,7 +37,7 @@ export function addDrillCommands(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         // Wrong files are reported before anything is started.
         const drills: Drill[] = [];
-        for (const file of files) drills.push(await loadDrill(file));
+        for (const file of files.flatMap(expandGlob)) drills.push(await loadDrill(file));
         const results: DrillReport[] = [];
         for (const drill of drills) {
           const report = await drill.run({
@@ -60,6 +60,12 @@ export function addDrillCommands(cli: Command, invocation: Invocation): void {
     );
 }
 
+/** The shells of Windows pass `drills/*.ts` on unchanged. */
+function expandGlob(file: string): readonly string[] {
+  const matches = existsSync(file) ? [] : globSync(file).sort();
+  return matches.length === 0 ? [file] : matches;
+}
+
 async function loadDrill(file: string): Promise<Drill> {
   const path = resolve(file);
   if (!existsSync(path)) throw usage(`the drill ${file} does not exist`);
@@ -68,7 +74,7 @@ async function loadDrill(file: string): Promise<Drill> {
     module = (await import(pathToFileURL(path).href)) as typeof module;
   } catch (error) {
     const { describeCause } = await import('../dev/schema.js');
-    throw usage(`the drill ${file} does not load: ${describeCause(error, [path])}`);
+    throw usage(`the drill ${file} does not load: ${describeCause(error, [realpathSync(path)])}`);
   }
   const { name, run } = module.default ?? {};
   if (typeof name !== 'string' || typeof run !== 'function') {

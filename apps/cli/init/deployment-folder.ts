@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isMap, parseDocument, type Document } from 'yaml';
+import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 
 /**
@@ -32,7 +33,7 @@ export class DeploymentFolder {
   }
 
   read(file: string): string {
-    return withClearError('read', this.pathOf(file), (path) => readFileSync(path, 'utf8'));
+    return withClearError('read', this.pathOf(file), (path) => decodeTextFile(readFileSync(path)));
   }
 
   readYaml(file: string): Document {

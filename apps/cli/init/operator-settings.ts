@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
+import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
 import { usage } from '../terminal/exit.js';
 import { parseYamlObject } from './deployment-folder.js';
 
@@ -78,7 +79,7 @@ export function useOperatorSettings(file: string): OperatorAccess {
 
 function readText(path: string): string {
   try {
-    return readFileSync(path, 'utf8');
+    return decodeTextFile(readFileSync(path));
   } catch (error) {
     throw usage(`cannot read ${path}: ${(error as Error).message}`);
   }

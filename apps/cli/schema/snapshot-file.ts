@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -22,7 +23,7 @@ export function snapshotPathIn(directory: string): string {
 export function readSnapshot(path: string, remedy: string): Snapshot | undefined {
   if (!existsSync(path)) return undefined;
   try {
-    const text = readFileSync(path, 'utf8');
+    const text = decodeTextFile(readFileSync(path));
     if (/^<{7}/m.test(text)) throw new Error('it has the markers of a merge conflict');
     const file = parseJson(text) as Json;
     if (!isObject(file) || file.format !== format || !hasOnly(file.types, isType))

@@ -339,8 +339,9 @@ async function openFile(path: string, mode: 'r' | 'w'): Promise<FileHandle> {
 
 /** Opening empties the file. A user who corrects the rejected lines and imports them may name the same file again. */
 async function openRejected(path: string, inputDescriptor: number): Promise<FileHandle> {
-  const input = fstatSync(inputDescriptor);
-  const existing = await stat(path).catch(() => undefined);
+  // The file ids of Windows do not fit into a number.
+  const input = fstatSync(inputDescriptor, { bigint: true });
+  const existing = await stat(path, { bigint: true }).catch(() => undefined);
   if (input.isFile() && existing?.dev === input.dev && existing.ino === input.ino)
     throw usage('--rejected must name another file than the input');
   return openFile(path, 'w');

@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
+import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
 import {
   tlsOptionsOf,
   type ClusterSasl,
@@ -118,7 +119,7 @@ async function readCredential(file: string): Promise<string> {
  */
 export async function readText(file: string, from: string): Promise<string> {
   try {
-    return await readFile(file, 'utf8');
+    return decodeTextFile(await readFile(file));
   } catch (error) {
     throw new SettingsError(`${from}: cannot read ${file}: ${(error as Error).message}`);
   }

@@ -4,11 +4,11 @@
  * It is no entry for production. It listens only on the loopback address, and ends when its standard input does.
  */
 import { enableCompileCache } from 'node:module';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { cleanUpStack } from '@atoll/devstack/processes/cleanup.js';
 import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
+import { removeStackDirectory } from '@atoll/devstack/stack-directories.js';
 import { nameSourcesInStacks } from '../name-sources-in-stacks.js';
 import { exitOnUnexpectedError, packageVersion } from '../program.js';
 
@@ -25,16 +25,13 @@ if (planText === undefined) {
   process.stderr.write('this program stores nothing, and only `atoll dev` starts it; a region is main.js\n');
   process.exit(2);
 }
-// At an exit, Node writes its compile cache.
-process.once('SIGTERM', () => process.exit(0));
 const plan = parseJson(planText) as MemoryPlan;
-// `atoll dev` was killed, and has left its files.
+// `atoll dev` stops, or was killed and has left its files. At an exit, Node writes its compile cache.
 process.stdin
-  .once(
-    'close',
-    () => void cleanUpStack(dirname(plan.descriptor.controlSocket)).finally(() => process.exit(0)),
-  )
+  .once('close', () => void removeStackDirectory(plan.descriptor.runDirectory).finally(() => process.exit(0)))
   .resume();
+// A broken pipe must not end this process before it has removed the files.
+for (const pipe of [process.stdin, process.stdout]) pipe.on('error', () => undefined);
 nameSourcesInStacks(import.meta.dirname);
 exitOnUnexpectedError(logOf({}));
 enableCompileCache(join(import.meta.dirname, 'compile-cache'));

@@ -21,7 +21,7 @@ import {
   type RegionLink,
 } from '@atoll/devstack/faults/region-link.js';
 import { pairsOf } from '@atoll/devstack/links.js';
-import { settleAll } from '@atoll/devstack/processes/settle-all.js';
+import { settleAll } from '@atoll/devstack/system/settle-all.js';
 import { serveRegionControls, type MemoryControls } from '@atoll/devstack/regions/region-controls.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
@@ -51,7 +51,7 @@ const publishedRecordsMax = 10_000;
 const readyMillisMax = 60_000;
 const readyPollMillis = 5;
 
-/** Opens the links, and the sockets by which `atoll` and the test kit control the stack. The regions start with their first schema. */
+/** Opens the links, and the ports by which `atoll` and the test kit control the stack. The regions start with their first schema. */
 export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host: MemoryHost): Promise<void> {
   const { regions } = descriptor;
   const links = await Promise.all([

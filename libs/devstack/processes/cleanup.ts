@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { unlock } from '@atoll/devstack/processes/file-lock.js';
 import {
   descendants,
+  identify,
   processesWorkingIn,
   killTree,
   signal,
@@ -36,23 +37,23 @@ async function endProcesses(processes: readonly RecordedProcess[], keepsData: bo
 /**
  * Removes the System V shared memory segment that a killed Postgres leaves behind.
  *
- * Line 7 of `postmaster.pid` has its key and id. Both must match, and no process may be attached.
+ * Line 7 of `postmaster.pid` has its key and id. Both must match, and the process in line 1 must have ended.
  */
 function removeSharedMemory(dataDirectory: string): void {
   try {
-    const line = readFileSync(join(dataDirectory, 'postmaster.pid'), 'utf8').split('\n')[6] ?? '';
-    const [key, id] = line.trim().split(/\s+/);
-    if (key === undefined || id === undefined) return;
-    const isOrphaned = readFileSync('/proc/sysvipc/shm', 'utf8')
+    const lines = readFileSync(join(dataDirectory, 'postmaster.pid'), 'utf8').split('\n');
+    const [key, id] = (lines[6] ?? '').trim().split(/\s+/);
+    // The pid is negative in single-user mode.
+    if (key === undefined || id === undefined || identify(Math.abs(Number(lines[0]))) !== undefined) return;
+    const hexKey = `0x${BigInt.asUintN(32, BigInt(key)).toString(16).padStart(8, '0')}`;
+    // Linux and macOS print the columns in different orders.
+    const exists = execFileSync('ipcs', ['-m'], { encoding: 'utf8' })
       .split('\n')
-      .map((segment) => segment.trim().split(/\s+/))
-      .some(
-        (segment) =>
-          Number(segment[0]) >>> 0 === Number(key) >>> 0 && segment[1] === id && segment[6] === '0',
-      );
-    if (isOrphaned) execFileSync('ipcrm', ['-m', id], { stdio: 'ignore' });
+      .map((segment) => segment.split(/\s+/))
+      .some((columns) => columns.includes(hexKey) && columns.includes(id));
+    if (exists) execFileSync('ipcrm', ['-m', id], { stdio: 'ignore' });
   } catch {
-    // There is no pid file after an orderly shutdown. Without /proc or ipcrm, 56 bytes stay until the next boot.
+    // There is no pid file after an orderly shutdown. Without ipcs or ipcrm, 56 bytes stay until the next boot.
   }
 }
 

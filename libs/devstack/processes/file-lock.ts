@@ -33,10 +33,10 @@ export function readLock(path: string): LockContent | undefined {
 }
 
 /**
- * The lock, if this user has written it. All users share the locks of ports, and a run directory names processes to stop and
+ * The lock, if this user has written it. Users can share a data directory, and a run directory names processes to stop and
  * directories to remove.
  */
-export function readOwnLock(path: string): LockContent | undefined {
+function readOwnLock(path: string): LockContent | undefined {
   let file: number | undefined;
   try {
     file = openSync(path, 'r');

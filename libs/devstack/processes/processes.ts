@@ -1,68 +1,22 @@
-import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { realpathSync } from 'node:fs';
 import { sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { processTable, type ProcessRow } from '@atoll/devstack/processes/process-table.js';
 
 /** Identifies a process, also after its pid was given to another process. */
 export interface ProcessIdentity {
   readonly pid: number;
-  /** Opaque. On Linux: clock ticks since boot. Elsewhere: the start date. */
   readonly startedAt: string;
 }
 
-interface ProcessRow extends ProcessIdentity {
-  readonly parent: number;
-  /** The letter that `ps` shows, such as T for a suspended process. */
-  readonly state: string | undefined;
-}
-
-const onLinux = process.platform === 'linux';
-
-function rowOnLinux(pid: number): ProcessRow | undefined {
-  let stat: string;
-  try {
-    stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-  } catch {
-    return undefined;
-  }
-  // The command name in parentheses may contain spaces and parentheses: fields are counted from the last parenthesis.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return { pid, parent: Number(fields[1]), state: fields[0], startedAt: fields[19] ?? '' };
-}
-
-function rowsElsewhere(...selection: string[]): ProcessRow[] {
-  let table: string;
-  try {
-    table = execFileSync('ps', ['-o', 'pid=,ppid=,state=,lstart=', ...selection], { encoding: 'utf8' });
-  } catch {
-    return [];
-  }
-  return table.split('\n').flatMap((line) => {
-    const [pid, parent, state, ...started] = line.trim().split(/\s+/);
-    if (pid === undefined || pid === '') return [];
-    return [{ pid: Number(pid), parent: Number(parent), state: state?.[0], startedAt: started.join(' ') }];
-  });
-}
-
 function row(pid: number): ProcessRow | undefined {
-  const found = onLinux ? rowOnLinux(pid) : rowsElsewhere('-p', String(pid))[0];
+  const found = processTable.row(pid);
   return found === undefined || hasEnded(found) ? undefined : found;
 }
 
 /** Whether the process is a zombie, or about to be removed. */
 function hasEnded({ state }: ProcessRow): boolean {
   return state === 'Z' || state === 'X';
-}
-
-function allPids(): number[] {
-  return readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .map(Number);
-}
-
-function allRows(): ProcessRow[] {
-  if (!onLinux) return rowsElsewhere('-A');
-  return allPids().flatMap((pid) => rowOnLinux(pid) ?? []);
 }
 
 /** The identity of a running process; `undefined` if there is none with this pid. A zombie does not count. */
@@ -82,7 +36,7 @@ export function isSuspended(pid: number): boolean {
 
 /** All running children of the given processes, at any depth. */
 export function descendants(roots: readonly ProcessIdentity[]): ProcessIdentity[] {
-  const rows = allRows().filter((candidate) => !hasEnded(candidate));
+  const rows = processTable.rows().filter((candidate) => !hasEnded(candidate));
   const found: ProcessIdentity[] = [];
   let parents = new Set(roots.filter(isAlive).map(({ pid }) => pid));
   while (parents.size > 0) {
@@ -96,24 +50,23 @@ export function descendants(roots: readonly ProcessIdentity[]): ProcessIdentity[
 /**
  * The running processes whose working directory is in one of these directories.
  *
- * This finds processes that were started but not yet recorded when their parent died. Empty except on Linux, and without
- * the processes that this user may not inspect.
+ * This finds processes that were started but not yet recorded when their parent died.
  */
 export function processesWorkingIn(directories: readonly string[]): ProcessIdentity[] {
-  if (!onLinux || directories.length === 0) return [];
-  return allPids().flatMap((pid) => {
-    if (pid === process.pid) return [];
-    let workingDirectory: string;
-    try {
-      workingDirectory = readlinkSync(`/proc/${pid}/cwd`);
-    } catch {
-      return [];
-    }
-    const inside = directories.some(
-      (directory) => workingDirectory === directory || workingDirectory.startsWith(directory + sep),
-    );
-    return inside ? (identify(pid) ?? []) : [];
-  });
+  // On macOS, the directory for temporary files is behind a symbolic link.
+  const roots = directories.map(realPathOf);
+  return processTable
+    .workingDirectories()
+    .filter(({ pid, path }) => pid !== process.pid && roots.some((root) => (path + sep).startsWith(root + sep)))
+    .flatMap(({ pid }) => identify(pid) ?? []);
+}
+
+function realPathOf(directory: string): string {
+  try {
+    return realpathSync(directory);
+  } catch {
+    return directory;
+  }
 }
 
 /** Sends a signal, if the process still runs. */

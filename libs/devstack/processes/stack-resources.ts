@@ -1,5 +1,5 @@
 import { DevStackError } from '../errors.js';
-import { isStale, readOwnLock, tryLock, unlock } from './file-lock.js';
+import { tryLock, unlock } from './file-lock.js';
 import { identify, isAlive, signal, type ProcessIdentity } from './processes.js';
 import { cleanUpStack } from './cleanup.js';
 import { emptyRecord, writeRecord, type RecordedProcess } from './stack-record.js';
@@ -97,10 +97,4 @@ export class StackResources {
   private write(): void {
     if (!this.closed) writeRecord(this.runDirectory, this.record);
   }
-}
-
-/** The run directory of the running stack of this user that holds this lock, if any. */
-export function runDirectoryOfHolder(path: string): string | undefined {
-  const lock = readOwnLock(path);
-  return lock === undefined || isStale(lock) ? undefined : lock.runDirectory;
 }

@@ -1,12 +1,25 @@
 import { accessSync, chmodSync, constants, existsSync, lstatSync, mkdirSync, statSync } from 'node:fs';
-import { homedir, tmpdir, userInfo } from 'node:os';
+import { homedir, tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 
 /** Stands for every user but root and the owner of a directory. */
 const anyUser = -1;
 
+/** `userInfo()` would throw for a user without a passwd entry. Windows has no user ids. */
+export const isRoot = process.getuid?.() === 0;
+const userId = process.getuid?.() ?? 0;
+
 /** Started by root, Postgres runs as another user, who must be able to reach its files. */
-export const otherUser = userInfo().uid === 0 ? anyUser : undefined;
+export const otherUser = isRoot ? anyUser : undefined;
+
+/** The home directory, which need not exist. Without `HOME` and a passwd entry it is `/`, as in Docker. */
+export function homeDirectory() {
+  try {
+    return homedir() || '/';
+  } catch {
+    return '/';
+  }
+}
 
 /**
  * Whether the user `uid` may enter the directory and all its parents. Missing directories do not count.
@@ -44,7 +57,8 @@ export function createOpenDirectory(path) {
   const target = resolve(path);
   /** @type {string[]} */
   const missing = [];
-  for (let at = target; !existsSync(at); at = dirname(at)) missing.unshift(at);
+  // On Windows, the root of a path can be a drive that does not exist.
+  for (let at = target; !existsSync(at) && at !== dirname(at); at = dirname(at)) missing.unshift(at);
   // With `recursive`, Node tries forever below /proc, where no directory can be created.
   for (const one of missing) createIfMissing(one);
   if (missing.length === 0) createIfMissing(target);
@@ -75,7 +89,7 @@ function isUsable(root) {
     createOpenDirectory(root);
     const stat = lstatSync(root);
     accessSync(root, constants.W_OK | constants.X_OK);
-    return stat.isDirectory() && stat.uid === userInfo().uid;
+    return stat.isDirectory() && stat.uid === userId;
   } catch {
     return false;
   }
@@ -88,8 +102,8 @@ function isUsable(root) {
  * @returns {{ wanted: string, tried: readonly string[], found: string | undefined }}
  */
 export function findCacheDirectory(uid = otherUser) {
-  const wanted = process.env['ATOLL_CACHE'] ?? join(homedir(), '.cache', 'atoll');
-  const tried = [wanted, join(reachableTmpdir(uid), `atoll-cache-${userInfo().uid}`)];
+  const wanted = process.env['ATOLL_CACHE'] ?? join(homeDirectory(), '.cache', 'atoll');
+  const tried = [wanted, join(reachableTmpdir(uid), `atoll-cache-${userId}`)];
   const found = tried.find((root) => isUsable(root) && (uid === undefined || isReachableBy(uid, root)));
   return { wanted, tried, found };
 }

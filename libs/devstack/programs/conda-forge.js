@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { accessSync, constants, existsSync, readdirSync, readlinkSync } from 'node:fs';
 import { rm, symlink, writeFile } from 'node:fs/promises';
-import { arch, homedir, platform } from 'node:os';
+import { arch, platform } from 'node:os';
 import { basename, delimiter, dirname, join } from 'node:path';
-import { createOpenDirectory } from './cache-directory.js';
+import { createOpenDirectory, homeDirectory } from './cache-directory.js';
 import { installedPackage } from './find-programs.js';
 import { withLock } from './with-lock.js';
 
@@ -17,10 +17,11 @@ const places = ['.local/bin', 'miniforge3/bin', 'miniconda3/bin', 'anaconda3/bin
 const reportMillis = 5_000;
 const errorLines = 15;
 
-/** The path of one of the tools; undefined if there is none. */
+/** The path of one of the tools; undefined if there is none, and on Windows, where Atoll installs nothing. */
 export function findCondaTool() {
+  if (platform() === 'win32') return undefined;
   const directories = (process.env['PATH'] ?? '').split(delimiter).filter((entry) => entry !== '');
-  directories.push(...places.map((place) => join(homedir(), place)));
+  directories.push(...places.map((place) => join(homeDirectory(), place)));
   return tools.flatMap((tool) => directories.map((directory) => join(directory, tool))).find(isExecutable);
 }
 

@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -188,5 +188,19 @@ export const programs = {
     commands: ['mmdebstrap'],
     places: [],
     packages: { debian: 'mmdebstrap' },
+  },
+  ps: {
+    title: 'ps',
+    usedFor: 'lists processes as on macOS, in a test',
+    commands: ['ps'],
+    places: [],
+    packages: { debian: 'procps' },
+  },
+  lsof: {
+    title: 'lsof',
+    usedFor: 'lists working directories as on macOS, in a test',
+    commands: ['lsof'],
+    places: ['/usr/sbin'],
+    packages: { debian: 'lsof' },
   },
 };

@@ -1,4 +1,4 @@
-import { userInfo } from 'node:os';
+import { isRoot } from './cache-directory.js';
 import { findCondaTool, installFromCondaForge } from './conda-forge.js';
 import { findPrograms, settingOf } from './find-programs.js';
 import { programs } from './programs.js';
@@ -85,7 +85,7 @@ function commands(missing) {
     const known = new Set(names.filter((name) => name !== undefined));
     return known.size === 0 ? [] : [`  ${title.padEnd(columnWidth)}${command} ${[...known].join(' ')}`];
   };
-  const sudo = userInfo().uid === 0 ? '' : 'sudo ';
+  const sudo = isRoot ? '' : 'sudo ';
   const areInCondaForge = packages.some(({ condaForge }) => condaForge !== undefined);
   return [
     ...line(

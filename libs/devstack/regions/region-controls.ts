@@ -1,5 +1,4 @@
-import { dirname, join } from 'node:path';
-import { call, serveCalls, type Call } from '../control-socket.js';
+import { call, serveCalls, type Call } from '../control-calls.js';
 import type { RunningStack } from '../dev-stack.js';
 import { DevStackError } from '../errors.js';
 import { requireRegions } from '../links.js';
@@ -26,16 +25,13 @@ export interface MemoryControls extends RegionControls {
   published(region: string, type: string): Promise<readonly unknown[]>;
 }
 
-const socketPath = ({ descriptor }: RunningStack): string =>
-  join(dirname(descriptor.controlSocket), 'regions');
-
 /** Lets other processes of this user control the regions. Returns a function that ends this. */
 export function serveRegionControls(
   stack: RunningStack,
   controls: RegionControls,
 ): Promise<() => Promise<void>> {
   const methods: Readonly<Record<string, (...args: string[]) => Promise<unknown>>> = { ...controls };
-  return serveCalls(socketPath(stack), async ({ method, args }: Call) => {
+  return serveCalls(stack.descriptor, 'regions', async ({ method, args }: Call) => {
     const control = Object.hasOwn(methods, method) ? methods[method] : undefined;
     if (control === undefined) throw new DevStackError('not_found', `a region has no operation "${method}"`);
     return control(...args.map(String));
@@ -46,20 +42,20 @@ export function serveRegionControls(
 export function attachRegions(stack: RunningStack): RegionControls {
   const run = (method: keyof RegionControls) => async (region: string) => {
     requireRegions(stack, region);
-    await call(socketPath(stack), { method, args: [region] });
+    await call(stack.descriptor, 'regions', { method, args: [region] });
   };
   return {
     kill: run('kill'),
     pause: run('pause'),
     start: run('start'),
-    reset: async () => void (await call(socketPath(stack), { method: 'reset', args: [] })),
+    reset: async () => void (await call(stack.descriptor, 'regions', { method: 'reset', args: [] })),
   };
 }
 
 /** The same for regions in memory. */
 export function attachMemoryRegions(stack: RunningStack): MemoryControls {
   const request = (method: keyof MemoryControls, ...args: string[]) =>
-    call(socketPath(stack), { method, args });
+    call(stack.descriptor, 'regions', { method, args });
   return {
     ...attachRegions(stack),
     restartWith: async (schemaPath) => void (await request('restartWith', schemaPath)),

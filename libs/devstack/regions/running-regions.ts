@@ -1,8 +1,23 @@
 import type { Latency } from '../delay-matrix.js';
 import type { RunningStack } from '../dev-stack.js';
 import { DevStackError } from '../errors.js';
-import { isFree } from '../ports.js';
-import type { RegionAddress } from './region-process.js';
+import { isFree, type RegionPorts } from '../ports.js';
+
+/** The addresses of a region process. They stay the same when it is started again. */
+export interface RegionAddress {
+  readonly region: string;
+  /** Region and number of the process in it, from 1: `us-1`. */
+  readonly name: string;
+  readonly httpUrl: string;
+  readonly grpcAddress: string;
+  /** `host:port` at which a debugger can attach, if the region is inspected. */
+  readonly inspector?: string | undefined;
+}
+
+export function regionAddress(region: string, name: string, ports: Pick<RegionPorts, 'http' | 'grpc'>): RegionAddress {
+  const host = '127.0.0.1';
+  return { region, name, httpUrl: `http://${host}:${ports.http}`, grpcAddress: `${host}:${ports.grpc}` };
+}
 
 /** The options for starting regions, with servers or in memory. */
 export interface RegionsOptions {

@@ -1,24 +1,23 @@
 import { hash } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { attachLinks, writeDescriptor } from '../control.js';
 import type { DelayMatrix } from '../delay-matrix.js';
 import type { StackAddresses } from '../dev-stack.js';
 import { DevStackError } from '../errors.js';
-import { inspectorPort, reservePorts } from '../ports.js';
-import { cleanUpStack } from '../processes/cleanup.js';
-import { identify } from '../processes/processes.js';
-import { StackResources } from '../processes/stack-resources.js';
-import { makeRunDirectory, runOnce, stopAtSignals } from '../processes/stack-run.js';
+import { inspectorPort } from '../ports.js';
+import { reservePorts } from '../reserve-ports.js';
 import { resolveStackOptions } from '../stack-options.js';
+import { runOnce, stopAtSignals } from '../system/signals.js';
 import { attachMemoryRegions } from './region-controls.js';
-import { regionAddress, startServiceProcess, type ServiceProcess } from './region-process.js';
 import {
+  regionAddress,
   requireInspected,
   requireInspectorPort,
   type RegionsOptions,
   type RunningRegions,
 } from './running-regions.js';
+import { spawnMemoryProgram, type MemoryProgram } from './spawn-memory-program.js';
 
 /** The input of the program that runs the regions in memory. It is passed as JSON in the variable `ATOLL_MEMORY_PLAN`. */
 export interface MemoryPlan {
@@ -43,11 +42,6 @@ export interface MemoryRegions extends RunningRegions {
   readonly failed: Promise<DevStackError>;
 }
 
-const loadMillisMax = 60_000;
-const exitMillisMax = 1_500;
-/** Limits V8's young generation. By default it grows to 192 MiB, which is more than the regions need otherwise. */
-const nodeOptions = ['--max-semi-space-size=8'];
-
 /**
  * Starts regions without servers. One child process runs all of them and their links, and ends with this process. After an error
  * nothing is left running.
@@ -62,15 +56,14 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
     ...options,
     onProgress: options.onStep,
   });
-  const { runDirectory, logDirectory } = makeRunDirectory();
-  const resources = new StackResources(runDirectory, false);
+  const { ports, controlToken, directory: runDirectory, release } = await reservePorts({ regions, portBase });
+  const logDirectory = join(runDirectory, 'logs');
   const stopping = new AbortController();
-  let child: ServiceProcess | undefined;
+  let child: MemoryProgram | undefined;
   const stop = runOnce(async () => {
     stopping.abort();
-    resources.close();
-    await child?.stop(exitMillisMax);
-    await cleanUpStack(runDirectory);
+    await child?.stop();
+    await release();
   });
   const removeHandlers = stopAtSignals(stop);
   // Node loads a path only once, so each schema has its own.
@@ -80,13 +73,13 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
     return path;
   };
   try {
-    resources.setHolders([identify(process.pid)].filter((me) => me !== undefined));
-    const ports = await reservePorts({ regions, portBase, resources });
+    mkdirSync(logDirectory);
     const descriptor: StackAddresses = {
       hasServers: false,
       pid: process.pid,
       portBase: ports.base,
-      controlSocket: join(runDirectory, 'control'),
+      controlToken,
+      runDirectory,
       logDirectory,
       regions: Object.entries(ports.regions).map(([region, own]) => ({ region, ports: own })),
     };
@@ -100,22 +93,18 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
     const controls = attachMemoryRegions(stack);
     const plan: MemoryPlan = { descriptor, delays };
     const { ended, failure } = await progress.step('start the regions in memory', async () => {
-      const starting = startServiceProcess({
-        name: 'in memory',
+      stopping.signal.throwIfAborted();
+      child = spawnMemoryProgram({
         program: options.program,
-        cwd: runDirectory,
-        nodeOptions,
-        hasInput: true,
         environment: { ...options.environment, ATOLL_MEMORY_PLAN: JSON.stringify(plan) },
         logFile: join(logDirectory, 'regions.log'),
-        readyMillisMax: inspector === undefined ? loadMillisMax : undefined,
         inspector,
-      }).then((started) => (child = started));
-      const [started, schema] = await Promise.all([starting, options.schema()]);
+      });
+      const [schema] = await Promise.all([options.schema(), child.ready]);
       await controls.restartWith(write(schema));
-      return started;
+      return child;
     });
-    writeDescriptor(descriptor);
+    writeDescriptor(runDirectory, descriptor);
     const failed = Promise.withResolvers<DevStackError>();
     void ended.then(() => {
       if (stopping.signal.aborted) return;

@@ -1,11 +1,11 @@
 import { renameSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { DevStackError } from '../errors.js';
 import { inspectorPort } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
-import { settleAll } from '../processes/settle-all.js';
-import { runOnce } from '../processes/stack-run.js';
 import { progressTo } from '../progress.js';
+import { settleAll } from '../system/settle-all.js';
+import { runOnce } from '../system/signals.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
 import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
@@ -13,14 +13,14 @@ import { serveRegionControls, type RegionControls } from './region-controls.js';
 import { processPorts, type ProcessPorts } from './region-environment.js';
 import { createRegionKeys, regionKeysFor, type RegionKeys } from './region-keys.js';
 import {
-  regionAddress,
   startRegionProcess,
-  type RegionAddress,
   type RegionProcess,
 } from './region-process.js';
 import {
+  regionAddress,
   requireInspected,
   requireInspectorPort,
+  type RegionAddress,
   type RegionsOptions,
   type RunningRegions,
 } from './running-regions.js';
@@ -177,7 +177,7 @@ async function startAll(services: readonly Service[]): Promise<void> {
 }
 
 function schemaPath({ descriptor }: OwnedDevStack): string {
-  return join(dirname(descriptor.logDirectory), 'atoll.config.mjs');
+  return join(descriptor.runDirectory, 'atoll.config.mjs');
 }
 
 /** Replaces the schema file by a rename, because a process may read it at this moment. */

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { makeOpenDirectory } from '../processes/directories.js';
+import { makeOpenDirectory } from '../system/directories.js';
 import type { StackResources } from '../processes/stack-resources.js';
 import type { Progress } from '../progress.js';
 import { findCacheDirectory, otherUser } from '../programs/cache-directory.js';

@@ -1,6 +1,6 @@
 import { platform } from 'node:os';
 import { dirname } from 'node:path';
-import { makeOpenDirectory } from '../processes/directories.js';
+import { makeOpenDirectory } from '../system/directories.js';
 import { DevStackError } from '../errors.js';
 import type { StackResources } from '../processes/stack-resources.js';
 import { runTool } from './tool.js';

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { chownSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { homedir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
+import { homeDirectory, isRoot } from '../programs/cache-directory.js';
 import { cached, chooseCache } from './cache.js';
 import { DevStackError } from '../errors.js';
 import type { StackResources } from '../processes/stack-resources.js';
@@ -51,7 +51,7 @@ async function lookUpUser(resources: StackResources): Promise<ServerUser | undef
  * and Postgres runs as the current user.
  */
 async function serverUser(resources: StackResources): Promise<ServerUser | undefined> {
-  if (userInfo().uid !== 0) return undefined;
+  if (!isRoot) return undefined;
   const existing = await lookUpUser(resources);
   if (existing !== undefined) return existing;
   const { output } = await runTool({
@@ -97,7 +97,7 @@ export async function preparePostgres(
 
 /** The environment of the Postgres programs. Inherited variables such as PGDATA, PGPORT and LC_* would change what they do. */
 export function postgresEnvironment(): NodeJS.ProcessEnv {
-  return { PATH: process.env['PATH'], HOME: homedir(), LC_ALL: 'C' };
+  return { PATH: process.env['PATH'], HOME: homeDirectory(), LC_ALL: 'C' };
 }
 
 async function createTemplate(options: {

@@ -75,6 +75,9 @@ export function drillDeployed<S = unknown, Region extends string = string>(
   return {
     name,
     async run(run) {
+      // Without process groups, the command of a fault could continue after its revert.
+      if (process.platform === 'win32')
+        throw new DrillRejected(['on Windows, a drill of a deployment needs WSL: run the command there']);
       const release = lockDrill(name, run);
       try {
         return await runLocked({ name, plan }, run);

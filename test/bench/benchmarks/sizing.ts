@@ -1,5 +1,5 @@
 import { readdirSync, statSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import { none, withCleanUp, type Benchmark, type BenchmarkContext, type TableRow } from '../benchmark.js';
@@ -174,7 +174,7 @@ async function readStored(
 ): Promise<Usage> {
   const [tables = {}] = await query(settings.postgresUrl, tableSizes);
   const directory = join(
-    dirname(servers.stack.descriptor.controlSocket),
+    servers.stack.descriptor.runDirectory,
     'data',
     place.region,
     'kafka',

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
-import { settleAll } from '@atoll/devstack/processes/settle-all.js';
+import { settleAll } from '@atoll/devstack/system/settle-all.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
 import { CertificateAuthority } from '../../api/certificate-authority.js';

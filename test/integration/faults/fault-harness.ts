@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import {
   createRegionClient,
   readLinks,
@@ -284,7 +284,7 @@ function createHarness(
       await Promise.all(configured.map((other) => each(other, untilReady)));
     },
     environmentOf: (region) => regionEnvironment(settingsOf(serviceOf(region))),
-    dataDirectory: (region) => join(dirname(stack.descriptor.controlSocket), 'data', region),
+    dataDirectory: (region) => join(stack.descriptor.runDirectory, 'data', region),
     async counter(region, name) {
       const texts = await Promise.all(regionOf(region).services.map(({ client }) => client.text('/metrics')));
       return texts.reduce((sum, text) => sum + sumOf(text, `atoll_${name}`), 0);

@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { settleAll } from '@atoll/devstack/processes/settle-all.js';
+import { settleAll } from '@atoll/devstack/system/settle-all.js';
 import { startStack, type DevStack } from '@atoll/devstack/stack.js';
 import { freePort } from '../../api/free-port.js';
 import { connectAdmin } from './secured-broker.js';

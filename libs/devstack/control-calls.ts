@@ -1,9 +1,15 @@
+/**
+ * Calls between the processes of a stack's user, over HTTP on the loopback address. Every user of the machine and every web
+ * page can reach that address, and a call can load a module by its path. So each call needs the stack's token.
+ */
+import { hash, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync } from 'node:fs';
-import { createServer, request, type IncomingMessage } from 'node:http';
+import { createServer, request, type IncomingMessage, type Server } from 'node:http';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
+import type { StackAddresses } from './dev-stack.js';
 import { DevStackError, type DevStackErrorCode } from './errors.js';
+import { controlPort, type ControlName } from './ports.js';
 
 /** A call of another process: an operation and its arguments, as JSON. */
 export interface Call {
@@ -11,6 +17,10 @@ export interface Call {
   readonly args: readonly unknown[];
 }
 
+type ControlAccess = Pick<StackAddresses, 'portBase' | 'controlToken'>;
+type Execute = (call: Call) => Promise<unknown>;
+
+const host = '127.0.0.1';
 const requestBytesMax = 64 * 1024;
 
 async function bodyOf(message: IncomingMessage, bytesMax = Infinity): Promise<string> {
@@ -22,15 +32,17 @@ async function bodyOf(message: IncomingMessage, bytesMax = Infinity): Promise<st
   return text;
 }
 
-/** Executes calls of other processes of this user, over a Unix socket. Returns a function that ends this. */
-export async function serveCalls(
-  socketPath: string,
-  execute: (call: Call) => Promise<unknown>,
-): Promise<() => Promise<void>> {
+/** Executes calls of other processes of this user. */
+export async function listenForCalls({ portBase, controlToken }: ControlAccess, name: ControlName, execute: Execute): Promise<Server> {
+  const expected = hash('sha256', `Bearer ${controlToken}`, 'buffer');
   const server = createServer((message, response) => {
     const respond = (status: number, body: unknown): void => {
       response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
     };
+    if (!timingSafeEqual(hash('sha256', message.headers.authorization ?? '', 'buffer'), expected)) {
+      respond(401, { code: 'not_found', message: 'no development stack with this token runs on this port' });
+      return;
+    }
     bodyOf(message, requestBytesMax)
       .then((text) => execute(parseJson(text) as Call))
       .then((result) => respond(200, { result }))
@@ -39,9 +51,16 @@ export async function serveCalls(
         respond(400, { code, message: messageOf(error) });
       });
   });
-  server.listen(socketPath);
+  // The connection of a stranger must not keep a stopped stack's process running.
+  server.on('connection', (socket) => socket.unref());
+  server.listen({ host, port: controlPort(portBase, name), exclusive: true });
   await once(server, 'listening');
-  chmodSync(socketPath, 0o600);
+  return server;
+}
+
+/** Like `listenForCalls`. Returns a function that closes the port and its connections. */
+export async function serveCalls(access: ControlAccess, name: ControlName, execute: Execute): Promise<() => Promise<void>> {
+  const server = await listenForCalls(access, name, execute);
   return async () => {
     server.closeAllConnections();
     server.close();
@@ -50,8 +69,9 @@ export async function serveCalls(
 }
 
 /** @throws DevStackError that of the other process; `not_found` if it no longer runs */
-export async function call(socketPath: string, { method, args }: Call): Promise<unknown> {
-  const post = request({ socketPath, method: 'POST', path: '/', agent: false });
+export async function call({ portBase, controlToken }: ControlAccess, name: ControlName, { method, args }: Call): Promise<unknown> {
+  const headers = { authorization: `Bearer ${controlToken}` };
+  const post = request({ host, port: controlPort(portBase, name), method: 'POST', headers, agent: false });
   post.end(JSON.stringify({ method, args }));
   const [response] = (await once(post, 'response').catch((cause: unknown) => {
     throw new DevStackError('not_found', 'the development stack no longer runs', { cause });

@@ -1,17 +1,3 @@
-import { chmodSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { otherUser, reachableTmpdir } from '../programs/cache-directory.js';
-import { makeTemporaryDirectory } from './directories.js';
-
-/** Creates the temporary directory of a stack, and one for its logs in it. */
-export function makeRunDirectory(): { readonly runDirectory: string; readonly logDirectory: string } {
-  const runDirectory = makeTemporaryDirectory('atoll-', reachableTmpdir(otherUser));
-  chmodSync(runDirectory, 0o711); // the user of Postgres may pass through, only the owner may read
-  const logDirectory = join(runDirectory, 'logs');
-  mkdirSync(logDirectory, { mode: 0o700 });
-  return { runDirectory, logDirectory };
-}
-
 /** Runs a function once. Later calls return the same promise. */
 export function runOnce(work: () => Promise<void>): () => Promise<void> {
   let running: Promise<void> | undefined;
@@ -28,9 +14,16 @@ export function stopAtSignals(stop: () => Promise<void>): () => void {
   const onSignal = (name: NodeJS.Signals): void => {
     void stop().finally(() => {
       removeHandlers();
-      process.kill(process.pid, name);
+      raiseSignal(name);
     });
   };
   for (const name of names) process.on(name, onSignal);
   return removeHandlers;
+}
+
+/** Acts as if this process had received the signal. On Windows, `process.kill` would end it without calling its handlers. */
+export function raiseSignal(name: NodeJS.Signals): void {
+  if (process.emit(name, name)) return;
+  // Windows cannot send SIGHUP.
+  process.kill(process.pid, process.platform === 'win32' ? 'SIGTERM' : name);
 }

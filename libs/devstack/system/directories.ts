@@ -44,11 +44,15 @@ export function makeTemporaryDirectory(prefix: string, parent: string = tmpdir()
   try {
     return mkdtempSync(join(parent, prefix));
   } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException;
-    throw new DevStackError(
-      'directory_unusable',
-      `cannot write to the directory for temporary files, ${parent} (${code}): set TMPDIR to one that this user may write to`,
-      { cause },
-    );
+    throw unwritableTmpdir(parent, cause);
   }
+}
+
+export function unwritableTmpdir(path: string, cause: unknown): DevStackError {
+  const { code } = cause as NodeJS.ErrnoException;
+  return new DevStackError(
+    'directory_unusable',
+    `cannot write to the directory for temporary files, ${path} (${code}): set TMPDIR (on Windows, TEMP) to one that this user may write to`,
+    { cause },
+  );
 }
