@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process';
 import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,9 +20,9 @@ export class DevProcess {
   readonly child: ChildProcess;
   readonly exitCode: Promise<number | null>;
 
-  constructor(args: readonly string[], cwd: string) {
+  constructor(args: readonly string[], cwd: string, options: Pick<SpawnOptions, 'env' | 'uid' | 'gid'> = {}) {
     const program = join(repositoryRoot, 'apps/cli/bin/atoll.js');
-    this.child = spawn(process.execPath, [program, ...args], { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+    this.child = spawn(process.execPath, [program, ...args], { ...options, cwd, stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [this.child.stdout, this.child.stderr])
       stream?.setEncoding('utf8').on('data', (part: string) => (this.printed += part));
     this.exitCode = once(this.child, 'close').then(([code]) => code as number | null);

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
@@ -34,6 +34,8 @@ writeFileSync(
   schema,
   "export default { [Symbol.for('atoll.schema')]: true, entities: {}, entityTypes: new Map() };\n",
 );
+const linkToSchema = join(directory, 'link.mjs');
+symlinkSync(schema, linkToSchema);
 const nowhere = ['--endpoint', 'mars=http://127.0.0.1:1'];
 const read = ['get', 'cart', '42'];
 const change = ['change', 'cart', '42', '--set', 'coupon=A'];
@@ -64,12 +66,13 @@ describe('a wrong argument', () => {
     [['dev', '--persist', 'data'], /--persist needs real servers, .* with --servers/],
     [['dev', '--processes', '2'], /--processes needs real servers/],
     [['dev', '--load-balancer'], /--load-balancer needs real servers/],
+    [['build', schema, '--out', linkToSchema], /--out must name another file/],
     [['build', schema, '--out', schema], /--out must name another file/],
     [
-      ['dev', '--servers', '--persist', '/proc/atoll/data'],
-      /--persist: cannot create the directory \/proc\/atoll\/data: /,
+      ['dev', '--servers', '--persist', '/dev/fd/atoll/data'],
+      /--persist: cannot create the directory \/dev\/fd\/atoll\/data: /,
     ],
-    [['dev', '--servers', '--persist', '/proc'], /--persist: cannot write to the directory \/proc \(/],
+    [['dev', '--servers', '--persist', '/dev/fd'], /--persist: cannot write to the directory \/dev\/fd \(/],
     [['dev', '--servers', '--persist', join(file, 'x')], /notes\.txt\/x is not a directory/],
     [['dev', '--servers', '--persist', file], /notes\.txt is not a directory/],
   ])('is reported in one sentence: %j', async (args, sentence) => {

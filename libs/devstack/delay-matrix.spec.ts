@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { delayBetween, loadDelayMatrix } from './delay-matrix.js';
 
-function fileWith(text: string): string {
+function fileWith(text: string | Buffer): string {
   const directory = mkdtempSync(join(tmpdir(), 'atoll-delay-spec-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'delays.json');
@@ -47,4 +47,9 @@ describe('the delay matrix', () => {
   ])('rejects %s with a reason', (text, reason) => {
     expect(() => loadDelayMatrix(fileWith(text))).toThrow(reason);
   });
+});
+
+it.each(['utf8', 'utf16le'] as const)('reads a file of Windows in %s, with a byte order mark', (encoding) => {
+  const file = fileWith(Buffer.from('\ufeff{"default":{"oneWayMillis":7}}\r\n', encoding));
+  expect(loadDelayMatrix(file).default.oneWayMillis).toBe(7);
 });

@@ -1,8 +1,5 @@
-import { mkdtempSync, rmSync, statSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { lockPaths, planPorts, portBlockSize, regionsMax } from './ports.js';
+import { describe, expect, it } from 'vitest';
+import { controlNames, controlPort, planPorts, portBlockSize, regionsMax } from './ports.js';
 
 const seven = ['us', 'eu', 'ap', 'sa', 'af', 'au', 'in'];
 
@@ -34,24 +31,10 @@ describe('the plan of ports', () => {
       ...Object.values(kafkaFromPeer),
     ]);
     const ofLinks = links.flatMap(({ kafka, grpc }) => [kafka, grpc]);
-    const all = [first, ...ofRegions, ...ofLinks];
+    const controls = controlNames.map((name) => controlPort(10_000, name));
+    const all = [first, ...controls, ...ofRegions, ...ofLinks];
     expect(new Set(all).size).toBe(all.length);
     expect(Math.max(...all)).toBeLessThan(10_000 + portBlockSize);
     expect(Math.max(...ofLinks)).toBeLessThan(10_200);
   });
-});
-
-it('opens only a new directory of locks to all users, not the target of a link that another user has put in its place', () => {
-  const temporary = mkdtempSync(join(tmpdir(), 'atoll-ports-spec-'));
-  vi.stubEnv('TMPDIR', temporary);
-  onTestFinished(() => {
-    vi.unstubAllEnvs();
-    rmSync(temporary, { recursive: true });
-  });
-  const locks = join(temporary, 'atoll-ports');
-  const modeAfterUse = (): number => (lockPaths(7400), statSync(locks).mode & 0o7777);
-  expect(modeAfterUse()).toBe(0o1777);
-  rmSync(locks, { recursive: true });
-  symlinkSync(mkdtempSync(join(temporary, 'private-')), locks);
-  expect(modeAfterUse()).toBe(0o700);
 });

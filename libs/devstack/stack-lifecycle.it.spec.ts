@@ -1,18 +1,19 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Kafka, logLevel } from 'kafkajs';
 import pg from 'pg';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { StackDescriptor } from './dev-stack.js';
 import { findLeftovers, processesOf } from '@atoll/test/integration/leftovers.js';
 import { descendants, identify, isAlive, type ProcessIdentity } from './processes/processes.js';
 import { providePrograms } from './programs/provide-programs.js';
 import { readRecord } from './processes/stack-record.js';
+import { userDirectory } from './stack-directories.js';
 import { attachStack, DevStackError, startStack } from './stack.js';
 
 /** Polls until the condition holds. The time limit of the test ends an endless wait. */
@@ -119,7 +120,7 @@ describe('a stack in another process', () => {
       await until(() => runDirectories(directory).length === 0);
       expect([...seen.values()].filter(isAlive)).toEqual([]);
       expect(readdirSync(cache)).toEqual([]);
-      expect(readdirSync(join(directory, 'atoll-ports'))).toEqual([]);
+      expect(readdirSync(join(directory, basename(userDirectory())))).toEqual([]);
       for (const one of [directory, cache]) rmSync(one, { recursive: true });
     },
   );
@@ -143,6 +144,19 @@ describe('a stack in another process', () => {
     await next.stop();
     expect(await findLeftovers(descriptor, processes)).toEqual([]);
   });
+});
+
+it('removes the shared memory of a killed Postgres', async () => {
+  const stack = await startStack({ regions: ['us'], portBase: 0, external: externalKafka });
+  onTestFinished(() => stack.stop());
+  const data = readRecord(stack.descriptor.runDirectory)!.postgresDirectories.at(-1)!;
+  const id = readFileSync(join(data, 'postmaster.pid'), 'utf8').split('\n')[6]!.trim().split(/\s+/)[1];
+  // The id is in the second column, on Linux and on macOS.
+  const ids = () => execFileSync('ipcs', ['-m'], { encoding: 'utf8' }).split('\n').map((row) => row.split(/\s+/)[1]);
+  await stack.kill('us', 'postgres');
+  expect(ids()).toContain(id);
+  await stack.stop();
+  expect(ids()).not.toContain(id);
 });
 
 describe('a stack whose data is kept', () => {
@@ -186,7 +200,7 @@ describe('a stack that cannot start', () => {
     } catch (error) {
       if (!(error instanceof DevStackError)) throw error;
       expect(runDirectories(directory)).toEqual([]);
-      const locks = join(directory, 'atoll-ports');
+      const locks = join(directory, basename(userDirectory()));
       expect(existsSync(locks) ? readdirSync(locks) : []).toEqual([]);
       return error;
     } finally {

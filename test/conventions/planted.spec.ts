@@ -61,6 +61,7 @@ describe('folder rules', () => {
     ['libs/api/imports-adapter.ts', 'api-keeps-to-its-layer'],
     ['apps/region/imports-memory.ts', 'production-stores-its-data'],
     ['apps/region/imports-devstack.ts', 'region-keeps-to-its-layer'],
+    ['libs/devstack/imports-processes.ts', 'memory-needs-no-server-code'],
     ['apps/cli/imports-test.ts', 'nothing-imports-tests'],
     ['apps/cli/imports-devstack.ts', 'cli-loads-devstack-on-demand'],
     ['apps/console/imports-devstack.ts', 'console-keeps-to-its-layer'],

@@ -1,11 +1,16 @@
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chownSync, existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { controlNames, controlPort } from '@atoll/devstack/ports.js';
 import { descendants, identify, isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
+import { isReachableBy } from '@atoll/devstack/programs/cache-directory.js';
 import { GrpcTestClient } from '@atoll/test/api/grpc-client.js';
 import { build } from '@atoll/test/build.js';
 import { DevProcess, save } from '@atoll/test/dev-process.js';
+import { repositoryRoot } from '@atoll/test/paths.js';
 
 const buildMillisMax = 300_000;
 const directory = realpathSync(mkdtempSync(join(tmpdir(), 'atoll-dev-')));
@@ -24,7 +29,7 @@ async function startDev(): Promise<DevProcess> {
   return dev;
 }
 
-const childrenOf = ({ child }: DevProcess): readonly ProcessIdentity[] =>
+const childrenOf = ({ child }: Pick<DevProcess, 'child'>): readonly ProcessIdentity[] =>
   descendants([identify(child.pid ?? 0)!]);
 
 beforeAll(async () => {
@@ -54,6 +59,13 @@ describe('`atoll dev` in memory', () => {
     expect(childrenOf(dev)).toHaveLength(1);
     expect(dev.printed).toMatch(/^The data is in memory, .* --servers/m);
     expect(await atoll('status')).toMatch(/in memory/);
+  });
+
+  it.each(controlNames)('rejects a call of its control port `%s` without the token', async (name) => {
+    const port = controlPort(Number(await dev.found(/dev stop --port-base (\d+)/)), name);
+    const body = JSON.stringify({ method: 'restartWith', args: [config] });
+    const response = await fetch(`http://127.0.0.1:${port}`, { method: 'POST', body });
+    expect(response.status).toBe(401);
   });
 
   it('serves gRPC', async () => {
@@ -128,4 +140,62 @@ it('leaves no process and no file behind when `atoll dev` is killed', async () =
   dev.child.kill('SIGKILL');
   await expect.poll(() => children.filter(isAlive)).toEqual([]);
   expect(existsSync(logDirectory)).toBe(false);
+});
+
+it.each(['SIGKILL', 'SIGTERM'] as const)('leaves no process behind after %s during the start', async (name) => {
+  // The schema never finishes loading. The kill leaves its bundle in the directory for temporary files.
+  const endless = join(directory, 'endless.ts');
+  save(endless, "console.log('loading'); export default await new Promise(() => undefined);");
+  const env = { ...process.env, TMPDIR: directory };
+  const dev = new DevProcess(['dev', '--config', endless, '--port-base', '0'], directory, { env });
+  await dev.found(/^loading/m);
+  const children = childrenOf(dev);
+  dev.child.kill(name);
+  expect(children).toHaveLength(1);
+  await expect.poll(() => children.filter(isAlive)).toEqual([]);
+  await dev.exitCode;
+});
+
+it('leaves no process behind when a test with the kit is killed', async () => {
+  save(config, configText('views: counter()'));
+  const script = `import { startAtoll } from '@atoll/testing';
+    await startAtoll(${JSON.stringify({ config, regions: ['us'], servers: false })});
+    console.log('started');
+    process.stdin.resume();`;
+  const child = spawn(process.execPath, ['--input-type=module', '-e', script], { cwd: repositoryRoot, stdio: ['pipe', 'pipe', 'inherit'] });
+  await once(child.stdout, 'data');
+  const children = childrenOf({ child });
+  child.kill('SIGKILL');
+  expect(children).toHaveLength(2);
+  await expect.poll(() => children.filter(isAlive)).toEqual([]);
+});
+
+/** Starts regions, writes, and stops them with the CLI. The path has spaces, and is too long for a Unix socket. */
+async function writeAndStop(user?: { readonly uid: number; readonly gid: number }): Promise<void> {
+  const project = mkdtempSync(join(user ? '/tmp' : tmpdir(), 'my project '.repeat(10)));
+  onTestFinished(() => rmSync(project, { recursive: true }));
+  const schema = join(project, 'atoll.config.ts');
+  save(schema, configText('views: counter()'));
+  if (user) for (const path of [project, schema]) chownSync(path, user.uid, user.gid);
+  const start = (line: string) => new DevProcess(line.split(' '), project, { ...user, env: { TMPDIR: project } });
+  const dev = start('dev --regions us --port-base 0');
+  onTestFinished(() => dev.stop());
+  const portBase = await dev.found(/dev stop --port-base (\d+)|error/i);
+  expect(portBase, dev.printed).not.toBe('');
+  const processes = [identify(dev.child.pid!)!, ...childrenOf(dev)];
+  for (const line of ['change cart 42 --increment views=1', 'doctor', 'dev stop']) {
+    const cli = start(`${line} --port-base ${portBase}`);
+    expect(await cli.exitCode, cli.printed).toBe(0);
+  }
+  expect(processes.filter(isAlive)).toEqual([]);
+  expect(readdirSync(join(project, `atoll-stacks-${user?.uid ?? process.getuid?.()}`))).toEqual([]);
+}
+
+it('runs and stops in a long path with spaces, without HOME and PATH', () => writeAndStop());
+
+it('runs and stops as a user without a passwd entry or a home', { tags: 'long' }, async (context) => {
+  const uid = 54_321;
+  if (process.getuid?.() !== 0 || ![repositoryRoot, process.execPath].every((path) => isReachableBy(uid, path)))
+    context.skip('it needs root, and a repository and a Node that every user can read');
+  await writeAndStop({ uid, gid: uid });
 });

@@ -4,6 +4,7 @@ import { jsonDepthMax } from '@atoll/api/limits.js';
 import { entityId } from '@atoll/api/operations/common.js';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
+import { isUtf16 } from '@atoll/core/encoding/decode-text-file.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { hasExactNumbers, lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -360,6 +361,9 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<RawLine
   let number = 1;
   const take = (): RawLine => {
     const bytes = growing.take();
+    // PowerShell can have replaced characters while it converted an export, so the file is not converted back.
+    if (number === 1 && isUtf16(bytes))
+      throw usage('the input is UTF-16, but must be UTF-8; if `>` of Windows PowerShell has written it, use cmd or PowerShell 7.4 or newer');
     const hasMark = number === 1 && byteOrderMark.equals(bytes.subarray(0, byteOrderMark.length));
     return { number, bytes: hasMark ? bytes.subarray(byteOrderMark.length) : bytes };
   };

@@ -242,6 +242,7 @@ describe('atoll import', () => {
   it.each([
     ['CSV', '\nvotes,"id"\r\n1,wrong\r\n', 'line 2 is a header of CSV; add --csv'],
     ['an array', '[\n{"id":"first"},\n{"id":"wrong"}\n]\n', 'line 1 begins a JSON array'],
+    ['UTF-16', Buffer.from('\ufeff{"id":"wrong"}\r\n', 'utf16le'), 'the input is UTF-16'],
   ])('ends at the first line of %s, and writes nothing', async (_, input, message) => {
     const result = await importInto('card', input);
     expect(result).toMatchObject({ code: 2, bad: [], err: expect.stringContaining(`error: ${message}`) });

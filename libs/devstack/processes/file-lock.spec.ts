@@ -5,7 +5,6 @@ import { Worker } from 'node:worker_threads';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { isStale, readLock, tryLock, unlock } from './file-lock.js';
 import { identify, type ProcessIdentity } from './processes.js';
-import { runDirectoryOfHolder } from './stack-resources.js';
 
 const dead: ProcessIdentity = { pid: 2 ** 22 + 1, startedAt: '0' };
 
@@ -103,11 +102,6 @@ describe('a lock file of another user', () => {
     vi.spyOn(process, 'getuid').mockReturnValue(another);
   });
   afterEach(() => void vi.restoreAllMocks());
-
-  it('does not lead to a stack, whose descriptor would name a process to stop and addresses to call', () => {
-    tryLock(path, ownedBy(me()));
-    expect(runDirectoryOfHolder(path)).toBeUndefined();
-  });
 
   it('names no run directory to clean up, which could be that of a running stack', () => {
     tryLock(path, ownedBy(dead));

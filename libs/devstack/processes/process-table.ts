@@ -18,7 +18,7 @@ interface ProcessTable {
   workingDirectories(): { readonly pid: number; readonly path: string }[];
 }
 
-export const procTable: ProcessTable = {
+const procTable: ProcessTable = {
   row: readProcRow,
   rows: () => listProcPids().flatMap((pid) => readProcRow(pid) ?? []),
   workingDirectories: () =>

@@ -29,7 +29,7 @@ describe('an open directory', () => {
 });
 
 it('a directory for temporary files that is not writable is named, with what to do', () => {
-  expect(() => makeTemporaryDirectory('atoll-', '/proc')).toThrow(
-    /^cannot write to the directory for temporary files, \/proc \(\w+\): set TMPDIR/,
+  expect(() => makeTemporaryDirectory('atoll-', join(root, 'missing'))).toThrow(
+    /^cannot write to the directory for temporary files, .*missing \(\w+\): set TMPDIR/,
   );
 });

@@ -52,7 +52,7 @@ export function unwritableTmpdir(path: string, cause: unknown): DevStackError {
   const { code } = cause as NodeJS.ErrnoException;
   return new DevStackError(
     'directory_unusable',
-    `cannot write to the directory for temporary files, ${path} (${code}): set TMPDIR (on Windows, TEMP) to one that this user may write to`,
+    `cannot write to the directory for temporary files, ${path} (${code}): set ${process.platform === 'win32' ? 'TEMP' : 'TMPDIR'} to one that this user may write to`,
     { cause },
   );
 }

@@ -1,0 +1,2 @@
+import { kills } from './processes/kills.js';
+export const wrong = kills;
