@@ -22,7 +22,11 @@ export class DevProcess {
 
   constructor(args: readonly string[], cwd: string, options: Pick<SpawnOptions, 'env' | 'uid' | 'gid'> = {}) {
     const program = join(repositoryRoot, 'apps/cli/bin/atoll.js');
-    this.child = spawn(process.execPath, [program, ...args], { ...options, cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+    this.child = spawn(process.execPath, [program, ...args], {
+      ...options,
+      cwd,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     for (const stream of [this.child.stdout, this.child.stderr])
       stream?.setEncoding('utf8').on('data', (part: string) => (this.printed += part));
     this.exitCode = once(this.child, 'close').then(([code]) => code as number | null);

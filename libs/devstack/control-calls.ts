@@ -4,7 +4,7 @@
  */
 import { hash, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer, request, type IncomingMessage, type Server } from 'node:http';
+import { createServer, request, type ClientRequest, type IncomingMessage, type Server } from 'node:http';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import type { StackAddresses } from './dev-stack.js';
@@ -23,6 +23,11 @@ type Execute = (call: Call) => Promise<unknown>;
 const host = '127.0.0.1';
 const requestBytesMax = 64 * 1024;
 
+/** Differs for each port. Another user can listen on a port that the stack has not opened, and then receives this value. */
+function authorizationOf(name: ControlName, controlToken: string): string {
+  return `Bearer ${hash('sha256', `${name}:${controlToken}`)}`;
+}
+
 async function bodyOf(message: IncomingMessage, bytesMax = Infinity): Promise<string> {
   let text = '';
   for await (const chunk of message.setEncoding('utf8')) {
@@ -33,8 +38,12 @@ async function bodyOf(message: IncomingMessage, bytesMax = Infinity): Promise<st
 }
 
 /** Executes calls of other processes of this user. */
-export async function listenForCalls({ portBase, controlToken }: ControlAccess, name: ControlName, execute: Execute): Promise<Server> {
-  const expected = hash('sha256', `Bearer ${controlToken}`, 'buffer');
+export async function listenForCalls(
+  { portBase, controlToken }: ControlAccess,
+  name: ControlName,
+  execute: Execute,
+): Promise<Server> {
+  const expected = hash('sha256', authorizationOf(name, controlToken), 'buffer');
   const server = createServer((message, response) => {
     const respond = (status: number, body: unknown): void => {
       response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
@@ -59,7 +68,11 @@ export async function listenForCalls({ portBase, controlToken }: ControlAccess, 
 }
 
 /** Like `listenForCalls`. Returns a function that closes the port and its connections. */
-export async function serveCalls(access: ControlAccess, name: ControlName, execute: Execute): Promise<() => Promise<void>> {
+export async function serveCalls(
+  access: ControlAccess,
+  name: ControlName,
+  execute: Execute,
+): Promise<() => Promise<void>> {
   const server = await listenForCalls(access, name, execute);
   return async () => {
     server.closeAllConnections();
@@ -69,21 +82,30 @@ export async function serveCalls(access: ControlAccess, name: ControlName, execu
 }
 
 /** @throws DevStackError that of the other process; `not_found` if it no longer runs */
-export async function call({ portBase, controlToken }: ControlAccess, name: ControlName, { method, args }: Call): Promise<unknown> {
-  const headers = { authorization: `Bearer ${controlToken}` };
+export async function call(
+  { portBase, controlToken }: ControlAccess,
+  name: ControlName,
+  { method, args }: Call,
+): Promise<unknown> {
+  const headers = { authorization: authorizationOf(name, controlToken) };
   const post = request({ host, port: controlPort(portBase, name), method: 'POST', headers, agent: false });
   post.end(JSON.stringify({ method, args }));
-  const [response] = (await once(post, 'response').catch((cause: unknown) => {
+  const { status, body } = await responseTo(post).catch((cause: unknown) => {
     throw new DevStackError('not_found', 'the development stack no longer runs', { cause });
-  })) as [IncomingMessage];
+  });
+  if (status === 200) return body.result;
+  throw new DevStackError(
+    body.code ?? 'not_found',
+    body.message ?? 'the development stack rejected the operation without a reason',
+  );
+}
+
+async function responseTo(post: ClientRequest) {
+  const [response] = (await once(post, 'response')) as [IncomingMessage];
   const body = parseJson(await bodyOf(response)) as {
     result?: unknown;
     code?: DevStackErrorCode;
     message?: string;
   };
-  if (response.statusCode === 200) return body.result;
-  throw new DevStackError(
-    body.code ?? 'not_found',
-    body.message ?? 'the development stack rejected the operation without a reason',
-  );
+  return { status: response.statusCode, body };
 }

@@ -16,7 +16,7 @@ import {
   type StackDescriptor,
 } from './dev-stack.js';
 import { DevStackError, needsServers } from './errors.js';
-import { portBaseDefault } from './ports.js';
+import { controlPort, isFree, portBaseDefault } from './ports.js';
 import { listStackDirectories } from './stack-directories.js';
 
 /** The file in a stack's directory from which other processes learn its addresses. */
@@ -134,6 +134,17 @@ export function findStack(portBase: number = portBaseDefault): RunningStack {
     }
   }
   throw new DevStackError('not_found', `no development stack runs with port base ${portBase}`);
+}
+
+/**
+ * Like `findStack`, for a stack that may have been killed long ago. Another process can then have its pid.
+ *
+ * @throws DevStackError `not_found`
+ */
+export async function findLiveStack(portBase: number): Promise<RunningStack> {
+  const stack = findStack(portBase);
+  if (!(await isFree(controlPort(portBase, 'owner')))) return stack;
+  throw new DevStackError('not_found', `the development stack with port base ${portBase} was killed`);
 }
 
 /** An ended process can keep its pid: in a container, often nothing collects its exit code. */

@@ -120,7 +120,10 @@ function portsOf(plan: PortPlan): { port: number; use: string }[] {
     { port: kafka, use: `the Kafka link ${from}->${to}` },
     { port: grpc, use: `the gRPC link ${from}->${to}` },
   ]);
-  const controls = (['stack', 'regions'] as const).map((name) => ({ port: controlPort(plan.base, name), use: 'the controls' }));
+  const controls = (['stack', 'regions'] as const).map((name) => ({
+    port: controlPort(plan.base, name),
+    use: 'the controls',
+  }));
   return [{ port: plan.console, use: 'the console' }, ...controls, ...regions, ...links];
 }
 

@@ -24,7 +24,9 @@ async function reserve(portBase = 0): Promise<Reservation> {
 
 it.each([-299, 0, 299])('rejects a block that begins %i ports from a reserved one', async (distance) => {
   const { base } = (await reserve()).ports;
-  await expect(reserve(base + distance)).rejects.toThrow(`another development stack uses the ports ${base} to`);
+  await expect(reserve(base + distance)).rejects.toThrow(
+    `another development stack uses the ports ${base} to`,
+  );
 });
 
 it('rejects the block of a stack whose directory it cannot see, as that of another user', async () => {
@@ -37,7 +39,14 @@ it('does not find a killed stack, and the next one removes its files', async () 
   const { ports, directory, controlToken } = await reserve();
   const logDirectory = join(directory, 'logs');
   mkdirSync(logDirectory);
-  const descriptor = { hasServers: false, portBase: ports.base, controlToken, runDirectory: directory, logDirectory, regions: [] };
+  const descriptor = {
+    hasServers: false,
+    portBase: ports.base,
+    controlToken,
+    runDirectory: directory,
+    logDirectory,
+    regions: [],
+  };
   writeDescriptor(directory, { ...descriptor, pid: process.pid });
   expect(findStack(ports.base).descriptor).toMatchObject(descriptor);
   writeDescriptor(directory, { ...descriptor, pid: 2 ** 30 });
@@ -53,7 +62,9 @@ it("executes a call only with the stack's own token", async () => {
   const close = await serveCalls(access, 'regions', async ({ method }) => executed.push(method));
   onTestFinished(close);
   for (const controlToken of ['', own.controlToken.slice(0, -1), other.controlToken]) {
-    await expect(call({ ...access, controlToken }, 'regions', { method: 'wrong', args: [] })).rejects.toThrow('token');
+    await expect(call({ ...access, controlToken }, 'regions', { method: 'wrong', args: [] })).rejects.toThrow(
+      'token',
+    );
   }
   await call(access, 'regions', { method: 'right', args: [] });
   expect(executed).toEqual(['right']);

@@ -1,6 +1,7 @@
 /**
  * A stack reserves its block of ports by listening on one of them, its `owner` control port. The operating system releases
- * that port when the process ends, so a reservation cannot become stale.
+ * that port when the process ends, so a reservation cannot become stale. Two blocks that only overlap can both be reserved at
+ * the same moment, or by different users. A stack then fails when it opens a port that the other one has.
  */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
@@ -62,9 +63,15 @@ async function reserveBlock({ regions, portBase, serverLocks }: ReserveOptions):
   const overlapping = await findOverlappingStack(portBase);
   if (overlapping !== undefined) throw usedByStack(overlapping);
   const controlToken = randomBytes(32).toString('hex');
-  const server = await listenForCalls({ portBase, controlToken }, 'owner', stopProcess).catch(() => {
-    throw usedByProgram({ port: controlPort(portBase, 'owner'), use: 'the controls' });
-  });
+  const server = await listenForCalls({ portBase, controlToken }, 'owner', stopProcess).catch(
+    (cause: NodeJS.ErrnoException) => {
+      const port = controlPort(portBase, 'owner');
+      if (cause.code === 'EADDRINUSE') throw usedByProgram({ port, use: 'the controls' });
+      // Windows reserves ranges of ports for Hyper-V.
+      const message = `cannot listen on port ${port} (${cause.code}): choose other ports with --port-base`;
+      throw new DevStackError('port_in_use', message, { cause });
+    },
+  );
   try {
     if ((await serverLocks?.lock(serverLockPath(portBase))) === false) throw usedByStack(portBase);
     const ports = planPorts(regions, portBase);

@@ -6,18 +6,19 @@
 import { chmodSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { DevStackError } from './errors.js';
 import { makeTemporaryDirectory, unwritableTmpdir } from './system/directories.js';
 
 /** On Windows, Node reports 0 as the owner of every file. */
 const userId = (): number => process.getuid?.() ?? 0;
 
+/** Windows ignores file modes, and users can share TEMP. A folder in the profile inherits the profile's private access list. */
+const parentVariable = process.platform === 'win32' ? 'LOCALAPPDATA' : 'TMPDIR';
+
 /** The parent of the directories of this user's stacks. */
 export function userDirectory(): string {
-  // Windows ignores file modes, and users can share TEMP. A folder in the profile inherits the profile's private access list.
-  const profile = process.platform === 'win32' ? process.env['LOCALAPPDATA'] : undefined;
-  return join(profile ?? tmpdir(), `atoll-stacks-${userId()}`);
+  return resolve(process.env[parentVariable] || tmpdir(), `atoll-stacks-${userId()}`);
 }
 
 /** The name is predictable, so another user can have created a directory or a link with it. */
@@ -36,12 +37,13 @@ export function makeUserDirectory(): void {
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw unwritableTmpdir(dirname(path), cause);
+    if ((cause as NodeJS.ErrnoException).code !== 'EEXIST')
+      throw unwritableTmpdir(dirname(path), parentVariable, cause);
   }
   if (!isOwnDirectory(path)) {
     throw new DevStackError(
       'directory_unusable',
-      `${path} is not a directory of this user: remove it, or set TMPDIR to another directory`,
+      `${path} is not a directory of this user: remove it, or set ${parentVariable} to another directory`,
     );
   }
   chmodSync(path, 0o700);

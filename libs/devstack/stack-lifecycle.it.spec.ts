@@ -152,7 +152,10 @@ it('removes the shared memory of a killed Postgres', async () => {
   const data = readRecord(stack.descriptor.runDirectory)!.postgresDirectories.at(-1)!;
   const id = readFileSync(join(data, 'postmaster.pid'), 'utf8').split('\n')[6]!.trim().split(/\s+/)[1];
   // The id is in the second column, on Linux and on macOS.
-  const ids = () => execFileSync('ipcs', ['-m'], { encoding: 'utf8' }).split('\n').map((row) => row.split(/\s+/)[1]);
+  const ids = () =>
+    execFileSync('ipcs', ['-m'], { encoding: 'utf8' })
+      .split('\n')
+      .map((row) => row.split(/\s+/)[1]);
   await stack.kill('us', 'postgres');
   expect(ids()).toContain(id);
   await stack.stop();

@@ -294,7 +294,15 @@ function describe(context: StartContext): StackDescriptor {
     };
   });
   const { runDirectory } = resources;
-  return { hasServers: true, pid: process.pid, portBase: ports.base, controlToken, runDirectory, logDirectory, regions };
+  return {
+    hasServers: true,
+    pid: process.pid,
+    portBase: ports.base,
+    controlToken,
+    runDirectory,
+    logDirectory,
+    regions,
+  };
 }
 
 function assemble(parts: {

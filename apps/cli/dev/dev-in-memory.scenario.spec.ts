@@ -5,7 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { controlNames, controlPort } from '@atoll/devstack/ports.js';
-import { descendants, identify, isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
+import {
+  descendants,
+  identify,
+  isAlive,
+  killTree,
+  type ProcessIdentity,
+} from '@atoll/devstack/processes/processes.js';
 import { isReachableBy } from '@atoll/devstack/programs/cache-directory.js';
 import { GrpcTestClient } from '@atoll/test/api/grpc-client.js';
 import { build } from '@atoll/test/build.js';
@@ -142,18 +148,42 @@ it('leaves no process and no file behind when `atoll dev` is killed', async () =
   expect(existsSync(logDirectory)).toBe(false);
 });
 
-it.each(['SIGKILL', 'SIGTERM'] as const)('leaves no process behind after %s during the start', async (name) => {
-  // The schema never finishes loading. The kill leaves its bundle in the directory for temporary files.
-  const endless = join(directory, 'endless.ts');
-  save(endless, "console.log('loading'); export default await new Promise(() => undefined);");
+it.each(['SIGKILL', 'SIGTERM'] as const)(
+  'leaves no process behind after %s during the start',
+  async (name) => {
+    // The schema never finishes loading. The kill leaves its bundle in the directory for temporary files.
+    const endless = join(directory, 'endless.ts');
+    save(endless, "console.log('loading'); export default await new Promise(() => undefined);");
+    const env = { ...process.env, TMPDIR: directory };
+    const dev = new DevProcess(['dev', '--config', endless, '--port-base', '0'], directory, { env });
+    await dev.found(/^loading/m);
+    const children = childrenOf(dev);
+    dev.child.kill(name);
+    expect(children).toHaveLength(1);
+    await expect.poll(() => children.filter(isAlive)).toEqual([]);
+    await dev.exitCode;
+  },
+);
+
+it('leaves no process behind when `atoll dev` is killed while its schema blocks the regions', async () => {
+  const [blocking, marker] = [join(directory, 'blocking.ts'), join(directory, 'blocked')];
+  save(
+    blocking,
+    `import { writeFileSync } from 'node:fs';
+    ${configText('views: counter()')}
+    if (process.env.ATOLL_MEMORY_PLAN) {
+      writeFileSync(${JSON.stringify(marker)}, '');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    }`,
+  );
   const env = { ...process.env, TMPDIR: directory };
-  const dev = new DevProcess(['dev', '--config', endless, '--port-base', '0'], directory, { env });
-  await dev.found(/^loading/m);
+  const dev = new DevProcess(['dev', '--config', blocking, '--port-base', '0'], directory, { env });
+  await expect.poll(() => existsSync(marker)).toBe(true);
   const children = childrenOf(dev);
-  dev.child.kill(name);
+  onTestFinished(() => killTree(children));
+  dev.child.kill('SIGKILL');
   expect(children).toHaveLength(1);
   await expect.poll(() => children.filter(isAlive)).toEqual([]);
-  await dev.exitCode;
 });
 
 it('leaves no process behind when a test with the kit is killed', async () => {
@@ -162,7 +192,10 @@ it('leaves no process behind when a test with the kit is killed', async () => {
     await startAtoll(${JSON.stringify({ config, regions: ['us'], servers: false })});
     console.log('started');
     process.stdin.resume();`;
-  const child = spawn(process.execPath, ['--input-type=module', '-e', script], { cwd: repositoryRoot, stdio: ['pipe', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', script], {
+    cwd: repositoryRoot,
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
   await once(child.stdout, 'data');
   const children = childrenOf({ child });
   child.kill('SIGKILL');
@@ -177,7 +210,8 @@ async function writeAndStop(user?: { readonly uid: number; readonly gid: number 
   const schema = join(project, 'atoll.config.ts');
   save(schema, configText('views: counter()'));
   if (user) for (const path of [project, schema]) chownSync(path, user.uid, user.gid);
-  const start = (line: string) => new DevProcess(line.split(' '), project, { ...user, env: { TMPDIR: project } });
+  const start = (line: string) =>
+    new DevProcess(line.split(' '), project, { ...user, env: { TMPDIR: project } });
   const dev = start('dev --regions us --port-base 0');
   onTestFinished(() => dev.stop());
   const portBase = await dev.found(/dev stop --port-base (\d+)|error/i);
@@ -195,7 +229,10 @@ it('runs and stops in a long path with spaces, without HOME and PATH', () => wri
 
 it('runs and stops as a user without a passwd entry or a home', { tags: 'long' }, async (context) => {
   const uid = 54_321;
-  if (process.getuid?.() !== 0 || ![repositoryRoot, process.execPath].every((path) => isReachableBy(uid, path)))
+  if (
+    process.getuid?.() !== 0 ||
+    ![repositoryRoot, process.execPath].every((path) => isReachableBy(uid, path))
+  )
     context.skip('it needs root, and a repository and a Node that every user can read');
   await writeAndStop({ uid, gid: uid });
 });

@@ -363,7 +363,9 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<RawLine
     const bytes = growing.take();
     // PowerShell can have replaced characters while it converted an export, so the file is not converted back.
     if (number === 1 && isUtf16(bytes))
-      throw usage('the input is UTF-16, but must be UTF-8; if `>` of Windows PowerShell has written it, use cmd or PowerShell 7.4 or newer');
+      throw usage(
+        'the input is UTF-16, but must be UTF-8; if `>` of Windows PowerShell has written it, use cmd or PowerShell 7.4 or newer',
+      );
     const hasMark = number === 1 && byteOrderMark.equals(bytes.subarray(0, byteOrderMark.length));
     return { number, bytes: hasMark ? bytes.subarray(byteOrderMark.length) : bytes };
   };

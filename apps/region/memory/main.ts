@@ -11,6 +11,7 @@ import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js
 import { removeStackDirectory } from '@atoll/devstack/stack-directories.js';
 import { nameSourcesInStacks } from '../name-sources-in-stacks.js';
 import { exitOnUnexpectedError, packageVersion } from '../program.js';
+import { endAfterParent } from './end-after-parent.js';
 
 const logOf = (common: Readonly<Record<string, string>>): Log =>
   createJsonLog({
@@ -32,6 +33,7 @@ process.stdin
   .resume();
 // A broken pipe must not end this process before it has removed the files.
 for (const pipe of [process.stdin, process.stdout]) pipe.on('error', () => undefined);
+endAfterParent(plan.descriptor.pid);
 nameSourcesInStacks(import.meta.dirname);
 exitOnUnexpectedError(logOf({}));
 enableCompileCache(join(import.meta.dirname, 'compile-cache'));

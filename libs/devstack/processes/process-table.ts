@@ -40,7 +40,9 @@ export const psTable: ProcessTable = {
     return [...fields.matchAll(/^p(\d+)\nfcwd\nn(.*)$/gm)].map(([, pid, name = '']) => ({
       pid: Number(pid),
       // Bytes outside ASCII are printed as \xNN.
-      path: name.replaceAll(/(\\x[\da-f]{2})+/g, (run) => Buffer.from(run.replaceAll('\\x', ''), 'hex').toString()),
+      path: name.replaceAll(/(\\x[\da-f]{2})+/g, (run) =>
+        Buffer.from(run.replaceAll('\\x', ''), 'hex').toString(),
+      ),
     }));
   },
 };
@@ -81,5 +83,13 @@ function readPsRows(...selection: string[]): ProcessRow[] {
 function outputOf(command: string, args: readonly string[]): string {
   // Processes with different languages and time zones compare their start dates.
   const env = { PATH: `/bin:/usr/bin:/usr/sbin:${process.env['PATH']}`, LC_ALL: 'C', TZ: 'UTC' };
-  return spawnSync(command, args, { cwd: '/', env, encoding: 'utf8', maxBuffer: Infinity }).stdout ?? '';
+  const { stdout, error } = spawnSync(command, args, {
+    cwd: '/',
+    env,
+    encoding: 'utf8',
+    maxBuffer: Infinity,
+  });
+  // An empty table would mean that all processes have ended.
+  if (error !== undefined) throw error;
+  return stdout;
 }

@@ -57,7 +57,9 @@ export function processesWorkingIn(directories: readonly string[]): ProcessIdent
   const roots = directories.map(realPathOf);
   return processTable
     .workingDirectories()
-    .filter(({ pid, path }) => pid !== process.pid && roots.some((root) => (path + sep).startsWith(root + sep)))
+    .filter(
+      ({ pid, path }) => pid !== process.pid && roots.some((root) => (path + sep).startsWith(root + sep)),
+    )
     .flatMap(({ pid }) => identify(pid) ?? []);
 }
 

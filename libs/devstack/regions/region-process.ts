@@ -2,10 +2,19 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, createWriteStream, openSync } from 'node:fs';
 import { regionEnvironment, type RegionProcessSettings } from './region-environment.js';
 import { regionAddress, type RegionAddress } from './running-regions.js';
-import { exitOf, failureOf, inheritedEnvironment, waitUntilReady, type ReadyOptions } from './service-program.js';
+import {
+  exitOf,
+  failureOf,
+  inheritedEnvironment,
+  waitUntilReady,
+  type ReadyOptions,
+} from './service-program.js';
 
 /** A running region process, a child of this process. */
-export interface RegionProcess extends RegionAddress {
+export interface RegionProcess extends RegionAddress, ServiceProcess {}
+
+/** A child of this process that runs the region service. */
+export interface ServiceProcess {
   readonly pid: number;
   readonly logFile: string;
   isRunning(): boolean;
@@ -20,7 +29,15 @@ export interface RegionProcess extends RegionAddress {
   stop(graceMillis: number): Promise<void>;
 }
 
-export interface RegionProcessOptions extends RegionProcessSettings, ReadyOptions {
+export interface RegionProcessOptions extends RegionProcessSettings, ProgramOptions {}
+
+interface ServiceProcessOptions extends ProgramOptions {
+  /** The run directory of the stack. By that, the clean-up finds the process if this process is killed. */
+  readonly cwd: string;
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+interface ProgramOptions extends ReadyOptions {
   /** Path of the compiled region service. */
   readonly program: string;
   /**
@@ -40,15 +57,26 @@ export interface RegionProcessOptions extends RegionProcessSettings, ReadyOption
  * @throws DevStackError `start_failed`
  */
 export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
+  const cwd = options.stack.descriptor.runDirectory;
+  const started = await startServiceProcess({ ...options, cwd, environment: regionEnvironment(options) });
+  return { ...regionAddress(options.region, options.name, options.ports), ...started };
+}
+
+/**
+ * Starts a program of the region service, and waits until it reports that it is ready.
+ *
+ * @throws DevStackError `start_failed` with the end of the process's log
+ */
+export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
   const inspection = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
   const log = openSync(options.logFile, 'a', 0o600);
   const { program, isSupervisor = false } = options;
   const args = isSupervisor ? [program, ...inspection] : [...inspection, program];
   const child = spawn(process.execPath, args, {
-    cwd: options.stack.descriptor.runDirectory, // the clean-up finds the process by it
+    cwd: options.cwd,
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order
     stdio: ['ignore', 'pipe', isSupervisor ? 'pipe' : log],
-    env: { ...inheritedEnvironment(), ...regionEnvironment(options) },
+    env: { ...inheritedEnvironment(), ...options.environment },
   });
   closeSync(log);
   child.stderr?.pipe(createWriteStream(options.logFile, { flags: 'a' }));
@@ -60,7 +88,6 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
   if (options.returnsAtOnce !== true) await waitUntilReady(child, ended, options);
   const isRunning = (): boolean => child.exitCode === null && child.signalCode === null;
   return {
-    ...regionAddress(options.region, options.name, options.ports),
     pid: child.pid ?? 0,
     logFile: options.logFile,
     isRunning,

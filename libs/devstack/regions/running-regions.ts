@@ -14,7 +14,11 @@ export interface RegionAddress {
   readonly inspector?: string | undefined;
 }
 
-export function regionAddress(region: string, name: string, ports: Pick<RegionPorts, 'http' | 'grpc'>): RegionAddress {
+export function regionAddress(
+  region: string,
+  name: string,
+  ports: Pick<RegionPorts, 'http' | 'grpc'>,
+): RegionAddress {
   const host = '127.0.0.1';
   return { region, name, httpUrl: `http://${host}:${ports.http}`, grpcAddress: `${host}:${ports.grpc}` };
 }

@@ -1,7 +1,7 @@
 /** Functions for a child process that runs the region service, with servers or in memory. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { DevStackError } from '../errors.js';
@@ -75,6 +75,7 @@ export async function waitUntilReady(
 }
 
 function endOfLog(logFile: string): string {
+  if (!existsSync(logFile)) return ''; // a stop during the start has removed it
   return readFileSync(logFile, 'utf8').trim().split('\n').slice(-15).join('\n');
 }
 

@@ -12,10 +12,7 @@ import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
 import { serveRegionControls, type RegionControls } from './region-controls.js';
 import { processPorts, type ProcessPorts } from './region-environment.js';
 import { createRegionKeys, regionKeysFor, type RegionKeys } from './region-keys.js';
-import {
-  startRegionProcess,
-  type RegionProcess,
-} from './region-process.js';
+import { startRegionProcess, type RegionProcess } from './region-process.js';
 import {
   regionAddress,
   requireInspected,

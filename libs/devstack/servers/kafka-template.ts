@@ -92,8 +92,8 @@ function classPathOf(jars: string): string {
 /** Maven stores its files in the home directory of the user database, and ignores $HOME. */
 function isMavenHomeWritable(): boolean {
   try {
-  const { homedir: home } = userInfo();
-  const candidates = [join(home, '.m2', 'repository'), join(home, '.m2'), home];
+    const { homedir: home } = userInfo();
+    const candidates = [join(home, '.m2', 'repository'), join(home, '.m2'), home];
     accessSync(candidates.find((path) => existsSync(path)) ?? home, constants.W_OK);
     return true;
   } catch {

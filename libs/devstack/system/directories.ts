@@ -44,15 +44,15 @@ export function makeTemporaryDirectory(prefix: string, parent: string = tmpdir()
   try {
     return mkdtempSync(join(parent, prefix));
   } catch (cause) {
-    throw unwritableTmpdir(parent, cause);
+    throw unwritableTmpdir(parent, process.platform === 'win32' ? 'TEMP' : 'TMPDIR', cause);
   }
 }
 
-export function unwritableTmpdir(path: string, cause: unknown): DevStackError {
+export function unwritableTmpdir(path: string, variable: string, cause: unknown): DevStackError {
   const { code } = cause as NodeJS.ErrnoException;
   return new DevStackError(
     'directory_unusable',
-    `cannot write to the directory for temporary files, ${path} (${code}): set ${process.platform === 'win32' ? 'TEMP' : 'TMPDIR'} to one that this user may write to`,
+    `cannot write to the directory for temporary files, ${path} (${code}): set ${variable} to one that this user may write to`,
     { cause },
   );
 }

@@ -173,13 +173,7 @@ async function readStored(
   { place, settings, service }: Measured,
 ): Promise<Usage> {
   const [tables = {}] = await query(settings.postgresUrl, tableSizes);
-  const directory = join(
-    servers.stack.descriptor.runDirectory,
-    'data',
-    place.region,
-    'kafka',
-    'log',
-  );
+  const directory = join(servers.stack.descriptor.runDirectory, 'data', place.region, 'kafka', 'log');
   const names = Object.keys(settings.kafka);
   const segments = readdirSync(directory)
     .filter((partition) => names.some((name) => partition.includes(name)))

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
@@ -48,7 +48,7 @@ export class GrowthRegion {
     this.process = await startServiceProcess({
       name: this.name,
       program: regionProgram,
-      cwd: dirname(this.context.servers.stack.descriptor.controlSocket),
+      cwd: this.context.servers.stack.descriptor.runDirectory,
       logFile: this.logFile,
       readyMillisMax: undefined,
       returnsAtOnce: true,

@@ -3,7 +3,7 @@ import { chownSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { leasedShards } from '@atoll/adapters/postgres/stores/postgres-ownership-store.js';
-import { makeOpenDirectory } from '@atoll/devstack/processes/directories.js';
+import { makeOpenDirectory } from '@atoll/devstack/system/directories.js';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
@@ -28,7 +28,7 @@ export async function measureClone(deployment: Deployment): Promise<void> {
   const clone = new GrowthRegion(context, withThird[2]);
   clone.schema = near.schema;
   // The stack removes its directory even if this process is killed.
-  const directory = join(dirname(context.servers.stack.descriptor.controlSocket), clone.name);
+  const directory = join(context.servers.stack.descriptor.runDirectory, clone.name);
   let server: OwnedDevStack | undefined;
   try {
     await restartWith(deployment, withThird);
