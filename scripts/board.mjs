@@ -1,13 +1,15 @@
 /** `npm run board`: builds examples/board, and starts it with two regions in memory. */
-import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { buildIfNeeded } from './build.mjs';
-import { root, runInstead } from './node.mjs';
+import { npmCommand, root, runChild, runInThisProcess } from './node.mjs';
+import { build } from './run.mjs';
 
 const board = join(root, 'examples', 'board');
 
-await buildIfNeeded();
-process.stderr.write('building examples/board\n');
-const { status } = spawnSync('npm', ['run', '--silent', 'build'], { cwd: board, stdio: 'inherit' });
-if (status === 0) await runInstead(process.execPath, [join(board, 'dist', 'demo', 'main.js')]);
+async function buildBoard() {
+  process.stderr.write('building examples/board\n');
+  return (await runChild(...npmCommand(['run', '--silent', 'build']), { cwd: board })) === 0;
+}
+
+if ((await build()) && (await buildBoard()))
+  await runInThisProcess(join(board, 'dist', 'demo', 'main.js'), []);
 else process.exitCode = 1;

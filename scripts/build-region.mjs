@@ -6,7 +6,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { licences } from './licences.mjs';
-import { root } from './node.mjs';
+import { root, withSlashes } from './node.mjs';
 
 const folder = join(root, 'apps', 'region');
 export const regionBundle = join(folder, 'dist', 'bundle');
@@ -89,7 +89,7 @@ function lighterKafkaClient() {
     transform: {
       filter: { id: /@platformatic\/kafka\/dist\/(utils\.js$|registries\/)/ },
       handler: (code, id) =>
-        id.endsWith('/dist/utils.js')
+        withSlashes(id).endsWith('/dist/utils.js')
           ? { code: code + compileOnFirstUse, map: null }
           : { moduleSideEffects: false },
     },
@@ -104,7 +104,7 @@ function sourceLines() {
       const { decode } = await import('@jridgewell/sourcemap-codec');
       for (const { fileName, map } of Object.values(files)) {
         if (!map) continue;
-        const sources = map.sources.map((path) => relative(root, resolve(regionBundle, path)));
+        const sources = map.sources.map((path) => withSlashes(relative(root, resolve(regionBundle, path))));
         const source = JSON.stringify({ sources, lines: decode(map.mappings).map(placesOf) });
         this.emitFile({ type: 'asset', fileName: `${fileName}.lines`, source });
       }

@@ -16,7 +16,7 @@ import { withLock } from '../libs/devstack/programs/with-lock.js';
 import { buildConsole } from './build-console.mjs';
 import { buildRegion, regionBundle } from './build-region.mjs';
 import { licences } from './licences.mjs';
-import { root } from './node.mjs';
+import { root, withSlashes } from './node.mjs';
 
 const lockFile = join(root, 'node_modules', '.cache', 'atoll-build.lock');
 const settings = [
@@ -107,6 +107,7 @@ async function compile(projects) {
     cwd: root,
     stdio: ['ignore', 'pipe', 'inherit'],
   });
+  process.once('exit', () => child.kill());
   const ended = new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('close', resolve);
@@ -133,7 +134,7 @@ async function bundleForCommonJs(folder) {
   if (entries.length === 0) return;
   const { rolldown } = await import('rolldown');
   const isShared = (id) => id in (manifest.peerDependencies ?? {}) || /^@atoll\/client(\/|$)/.test(id);
-  const nameOf = (entry) => relative('dist', entry.require).replace(/\.cjs$/, '');
+  const nameOf = (entry) => withSlashes(relative('dist', entry.require)).replace(/\.cjs$/, '');
   const bundle = await rolldown({
     input: Object.fromEntries(entries.map((entry) => [nameOf(entry), join(root, folder, entry.default)])),
     platform: 'node',
@@ -189,7 +190,7 @@ async function buildPackages(folders, sources) {
 }
 
 /** Builds what `npm start` and `bin/atoll.js` run. Prints its progress if there is something to do; throws when a source does not compile. */
-export async function buildPrograms() {
+async function buildPrograms() {
   const folders = packageFolders().filter((folder) => !notPrograms.includes(folder));
   // The console contains the runbooks.
   await ifChanged('programs', [...folders, join('docs', 'operating', 'runbooks')], async (sources) => {
@@ -210,7 +211,7 @@ export async function buildIfNeeded() {
 }
 
 if (process.argv[1] === import.meta.filename) {
-  await buildIfNeeded().catch((error) => {
+  await (process.argv[2] === '--programs' ? buildPrograms() : buildIfNeeded()).catch((error) => {
     process.stderr.write(`build failed: ${error.message}\n`);
     process.exitCode = 1;
   });

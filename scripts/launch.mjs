@@ -1,8 +1,16 @@
-/** `node scripts/launch.mjs PROGRAM ARGUMENTS...` runs a program of this repository with a Node that is new enough. */
-import { resolve } from 'path';
-import { pathToFileURL } from 'url';
-import { useRecentNode } from './node.mjs';
+/**
+ * `node scripts/launch.mjs [NAME=VALUE...] PROGRAM ARGUMENTS...` runs a program of this repository with a Node that is new enough.
+ *
+ * npm runs its scripts with cmd.exe on Windows, which does not know `NAME=VALUE`. Under npm, the program ends with its parent.
+ */
+import { endWithParent, runInThisProcess, useRecentNode } from './node.mjs';
 
+if (process.env.npm_lifecycle_event !== undefined) endWithParent();
 await useRecentNode();
-process.argv.splice(1, 2, resolve(process.argv[2]));
-await import(pathToFileURL(process.argv[1]).href);
+
+const args = process.argv.slice(2);
+while (/^\w+=/.test(args[0])) {
+  const [name, ...value] = args.shift().split('=');
+  process.env[name] = value.join('=');
+}
+await runInThisProcess(args[0], args.slice(1));

@@ -1,5 +1,6 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { withSlashes } from './node.mjs';
 
 const fileName = 'THIRD-PARTY-LICENSES.txt';
 const separator = `\n\n${'-'.repeat(80)}\n\n`;
@@ -9,7 +10,9 @@ export function licences() {
   return {
     name: 'licences',
     generateBundle(_options, files) {
-      const modules = Object.values(files).flatMap((file) => file.moduleIds ?? []);
+      const modules = Object.values(files)
+        .flatMap((file) => file.moduleIds ?? [])
+        .map(withSlashes);
       const folders = modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []);
       const texts = new Set([...new Set(folders)].map(licenceOf));
       if (texts.size === 0) return;

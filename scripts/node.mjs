@@ -1,12 +1,21 @@
 /**
- * Runs this repository's programs with a Node that is new enough.
+ * Runs this repository's programs on every system, with a Node that is new enough.
  *
  * This file must also run on an old Node, to say which one is needed. So it imports other files only after that check.
  */
-import { dirname } from 'path';
-import { fileURLToPath } from 'url';
+import { spawn } from 'child_process';
+import { once } from 'events';
+import { realpathSync } from 'fs';
+import { dirname, join, sep } from 'path';
+import { fileURLToPath, pathToFileURL } from 'url';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
+
+/** A path as Git, globs and links write it. */
+export const withSlashes = (path) => path.split(sep).join('/');
+
+const isWindows = process.platform === 'win32';
+const parentCheckMillis = 100;
 
 const [major, minor] = process.versions.node.split('.').map(Number);
 const isAtLeast = (wantedMajor, wantedMinor) =>
@@ -14,11 +23,14 @@ const isAtLeast = (wantedMajor, wantedMinor) =>
 
 /**
  * Returns if the running Node can run Atoll. Otherwise runs this process again with a newer one, which is found or installed,
- * and never returns. On a Node that cannot install the npm packages either, ends the process.
+ * and never returns. On Windows, and on a Node that cannot install the npm packages either, ends the process.
+ *
+ * A process that a script has started, such as that newer Node, also begins to watch its parent here.
  */
 export async function useRecentNode() {
+  if (process.env.ATOLL_PARENT_PID !== undefined) endWithParent();
   if (isAtLeast(22, 22)) return;
-  if (!isAtLeast(20, 19)) {
+  if (isWindows || !isAtLeast(20, 19)) {
     process.stderr.write(
       `Atoll needs Node 22.22 or newer, but ${process.execPath} is version ${process.versions.node}.\n`,
     );
@@ -36,15 +48,64 @@ export async function useRecentNode() {
 }
 
 /**
- * Runs a program instead of this script: signals, terminal and exit code are the program's own. Never returns.
+ * Acts as on SIGTERM when the parent of this process ends, or the script that called `runChild`.
  *
- * Node can replace the process since 22.15. Before that, the program runs as a child: signals are passed on.
+ * A killed parent cannot pass a signal on, and Windows has no signal to pass on.
  */
-export async function runInstead(program, args) {
-  if (typeof process.execve === 'function') process.execve(program, [program, ...args], process.env);
+export function endWithParent() {
+  const parent = process.ppid;
+  const script = Number(process.env.ATOLL_PARENT_PID ?? parent);
+  delete process.env.ATOLL_PARENT_PID;
+  const timer = setInterval(() => {
+    // Unix gives an orphan a new parent. Windows keeps the id of the ended one.
+    if (process.ppid === parent && isRunning(script)) return;
+    clearInterval(timer);
+    // On Windows, a real signal would end this process without its handlers.
+    if (!process.emit('SIGTERM', 'SIGTERM', 15)) process.exit(128 + 15);
+  }, parentCheckMillis).unref();
+}
 
-  const { spawn } = await import('child_process');
-  const child = spawn(program, args, { stdio: 'inherit' });
+function isRunning(pid) {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return error.code !== 'ESRCH';
+  }
+}
+
+/** Runs a module as if Node had been started with it. */
+export async function runInThisProcess(program, args) {
+  // A module compares this path with its own, in which Node has resolved links.
+  process.argv.splice(1, Infinity, realpathSync(program), ...args);
+  await import(pathToFileURL(process.argv[1]).href);
+}
+
+/**
+ * The program and the arguments that run npm. On Windows, `npm` is a batch file, which Node starts only through a shell.
+ *
+ * @returns {[string, string[]]}
+ */
+export function npmCommand(args) {
+  const running = process.env.npm_execpath ?? '';
+  if (running.endsWith('npm-cli.js')) return [process.execPath, [running, ...args]];
+  const besideNode = join(dirname(process.execPath), 'node_modules', 'npm', 'bin', 'npm-cli.js');
+  return isWindows ? [process.execPath, [besideNode, ...args]] : ['npm', args];
+}
+
+function startChild(program, args, { cwd, env } = {}) {
+  const ATOLL_PARENT_PID = String(process.pid);
+  return spawn(program, args, { cwd, stdio: 'inherit', env: { ...process.env, ...env, ATOLL_PARENT_PID } });
+}
+
+/** Runs a program in this terminal, and returns its exit code. If it calls `useRecentNode`, it ends with this process. */
+export async function runChild(program, args, options) {
+  const [code] = await once(startChild(program, args, options), 'exit');
+  return code ?? 1;
+}
+
+/** Runs a program as a child, passes signals on to it, and ends as it does. Never returns. */
+async function runInstead(program, args) {
+  const child = startChild(program, args);
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
   // A terminal sends Ctrl-C to the whole process group, the child included: passed on, it would count twice.
   for (const signal of signals) {

@@ -1,14 +1,16 @@
 /** `node scripts/run.mjs dist/path/to/main.js args...`: builds if sources changed, then runs the program. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildIfNeeded, buildPrograms } from './build.mjs';
-import { root, runInstead } from './node.mjs';
+import { root, runChild, runInThisProcess } from './node.mjs';
+
+/** Builds in a process of its own, because the bundler keeps its memory and its signal handlers. Returns whether it succeeded. */
+export async function build({ onlyPrograms = false } = {}) {
+  const args = ['scripts/launch.mjs', 'scripts/build.mjs', ...(onlyPrograms ? ['--programs'] : [])];
+  return (await runChild(process.execPath, args, { cwd: root })) === 0;
+}
 
 export async function run(target, args) {
-  try {
-    await (target.startsWith('apps/') ? buildPrograms() : buildIfNeeded());
-  } catch (error) {
-    process.stderr.write(`build failed: ${error.message}\n`);
+  if (!(await build({ onlyPrograms: target.startsWith('apps/') }))) {
     process.exitCode = 1;
     return;
   }
@@ -18,7 +20,8 @@ export async function run(target, args) {
     process.exitCode = 2;
     return;
   }
-  await runInstead(process.execPath, ['--enable-source-maps', program, ...args]);
+  process.setSourceMapsEnabled(true);
+  await runInThisProcess(program, args);
 }
 
 if (process.argv[1] === import.meta.filename) {

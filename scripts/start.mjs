@@ -1,4 +1,4 @@
-/** `npm start` and `npm run start:dev`: runs a command of the CLI. */
+/** `npm start`, `npm run start:dev` and `npm run drills`: runs a command of the CLI. */
 import { hasPrograms } from './programs.mjs';
 import { run } from './run.mjs';
 

@@ -6,7 +6,7 @@
  */
 import { globSync } from 'node:fs';
 import { matchesGlob } from 'node:path';
-import { root } from './node.mjs';
+import { root, withSlashes } from './node.mjs';
 
 /** Projects of vitest.config.ts. The suites run one after another: tests with real servers need the machine for themselves. */
 const suites = [
@@ -29,11 +29,33 @@ const slowInMemory = [
   'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
   'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*,nest/request-scope.*}',
   'test/simulation/{malformed-messages,services/sign-ups}.*',
+  'test/conventions/npm-scripts.*',
   'test/{conventions/planted.*,docs/microservices.*,docs/recipes.*,docs/snippets.*,memory/*}',
 ];
 
 /** Tests with real servers in `npm test`. They need only Postgres, Java and Maven. */
 const serversInNpmTest = ['test/integration/region-faults.it.spec.ts'];
+
+/** The files of `npm test` that need more than Node. `findUnmetNeeds` checks the machine for each key. */
+const needs = {
+  servers: serversInNpmTest,
+  java: ['libs/devstack/servers/trust-store.*'],
+  // File modes and user ids.
+  unix: [
+    'libs/devstack/{stack-directories,system/directories,processes/file-lock,servers/cache}.*',
+    'apps/cli/usage.*',
+  ],
+  shell: [
+    'apps/{console/entities/shell-commands,region/config/deployment}.*',
+    'libs/{devstack/programs/programs,testing/drill/pending-reverts}.*',
+    'test/conventions/node-version.*',
+  ],
+  git: [
+    'test/conventions/{alert-rules,drills,invariants,node-version,package-names,policies}.*',
+    'test/conventions/{repository,required-layout,runbooks,test-commands}.*',
+    'test/api/runbooks.*',
+  ],
+};
 
 /** Tests with real servers that the gate adds: at least one for each boundary. */
 const serversInGate = [
@@ -48,7 +70,7 @@ const serversInGate = [
 
 /** The drills in two halves. */
 function drills(half) {
-  const files = globSync('drills/*.ts', { cwd: root }).sort();
+  const files = globSync('drills/*.ts', { cwd: root }).map(withSlashes).sort();
   const chosen = files.filter((_file, index) => index % 2 === half);
   return ['node', 'bin/atoll.js', 'drill', 'run', ...chosen, '--reports', '.atoll/reports/drills'];
 }
@@ -85,12 +107,22 @@ export const longParts = {
 /** All patterns above, for the check that none is outdated. */
 export const patterns = [
   ...slowInMemory,
-  ...serversInNpmTest,
+  ...Object.values(needs).flat(),
   ...serversInGate,
   ...Object.values(longParts).flatMap(({ files = [] }) => files),
 ];
 
 const matches = (file, globs = []) => globs.some((glob) => matchesGlob(file, glob));
+
+/**
+ * Why this machine cannot run a file of `npm test`, or undefined if it can.
+ *
+ * @param {string} file
+ * @param {Record<string, string | undefined>} unmet what to install, by need
+ */
+export function whyNotRun(file, unmet) {
+  return Object.entries(unmet).find(([need, why]) => why !== undefined && matches(file, needs[need]))?.[1];
+}
 
 /** The command that runs a file in the short size, if any. */
 function shortCommandOf(file, { hasServers }) {

@@ -3,8 +3,20 @@
 /** Hundreds of files take less than this. They share one line. */
 const listedSecondsMin = 3;
 
-const countsOf = ({ passed, failed, skipped }) =>
-  `${passed} passed, ${failed.length} failed, ${skipped.length} skipped`;
+function countsOf({ passed, failed, skipped, notRun = [] }) {
+  const counts = `${passed} passed, ${failed.length} failed, ${skipped.length} skipped`;
+  if (notRun.length === 0) return counts;
+  return `${counts}, ${notRun.length} ${notRun.length === 1 ? 'file' : 'files'} not run`;
+}
+
+/** The files that this machine cannot run, and below them what to install. */
+function describeNotRun(notRun) {
+  return [...Map.groupBy(notRun, ({ why }) => why)].flatMap(([why, files]) => [
+    'not run:',
+    ...files.map(({ file }) => `  - ${file}`),
+    ...why.split('\n').map((line) => `  ${line}`),
+  ]);
+}
 
 /** Names each reason once, and below it the files with the tests that it concerns. */
 function describeSkipped(skipped) {
@@ -29,10 +41,11 @@ function describeTimes(times) {
 }
 
 /**
- * The time per file, one line per suite, then the skipped and the failed tests. The last line is `N passed, N failed, N skipped`.
+ * The time per file, one line per suite, then the skipped and the failed tests. The last line is `N passed, N failed, N skipped`,
+ * followed by the number of files that were not run, if there are any.
  *
- * @param results by suite: `name`, `seconds`, the number `passed`, and lists of `failed` ({ test, why }), `skipped` ({ file, why })
- *   and `times` ({ file, seconds })
+ * @param results by suite: `name`, `seconds`, the number `passed`, and lists of `failed` ({ test, why }), `skipped` and `notRun`
+ *   ({ file, why }), and `times` ({ file, seconds })
  * @returns {{ text: string, hasPassed: boolean }} A run with a skipped test has not passed.
  */
 export function summarize(results) {
@@ -40,10 +53,12 @@ export function summarize(results) {
     passed: results.reduce((total, { passed }) => total + passed, 0),
     failed: results.flatMap(({ failed }) => failed),
     skipped: results.flatMap(({ skipped }) => skipped),
+    notRun: results.flatMap(({ notRun = [] }) => notRun),
   };
   const lines = [
     ...describeTimes(results.flatMap(({ times = [] }) => times)),
     ...results.map((result) => `${result.name}: ${countsOf(result)}, ${result.seconds.toFixed(0)} s`),
+    ...describeNotRun(all.notRun),
     ...describeSkipped(all.skipped),
     ...all.failed.map(({ test, why }) => `failed: ${test} (${why})`),
     countsOf(all),

@@ -5,17 +5,18 @@
  * - `node scripts/test.mjs --gate` runs what `.ci/run` adds.
  * - `node scripts/test.mjs --long [PART...]` is `npm run test:long`. Without a part, it runs all.
  *
- * The exit code is 0 only if no test failed or was skipped.
+ * The exit code is 0 only if no test failed or was skipped. Only `npm test` without `CI` leaves out the files that this machine
+ * cannot run, and names them.
  */
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { buildIfNeeded } from './build.mjs';
 import { whyNoDocker } from './docker.mjs';
-import { root } from './node.mjs';
-import { hasPrograms } from './programs.mjs';
-import { assignTests, longParts } from './test-suites.mjs';
+import { root, runChild, withSlashes } from './node.mjs';
+import { findUnmetNeeds, hasPrograms } from './programs.mjs';
+import { assignTests, longParts, whyNotRun } from './test-suites.mjs';
 import { summarize } from './test-summary.mjs';
 
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
@@ -24,14 +25,11 @@ const noTotals = () => ({ passed: 0, failed: [], skipped: [] });
 function listTestFiles() {
   const args = [vitest, 'list', '--filesOnly', '--json'];
   const listed = JSON.parse(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }));
-  return listed.map(({ projectName, file }) => ({ projectName, file: relative(root, file) }));
+  return listed.map(({ projectName, file }) => ({ projectName, file: withSlashes(relative(root, file)) }));
 }
 
 /** @returns the exit code */
-function run([program, ...args], env = {}) {
-  const child = spawn(program, args, { cwd: root, stdio: 'inherit', env: { ...process.env, ...env } });
-  return new Promise((resolve) => child.once('exit', (code) => resolve(code ?? 1)));
-}
+const run = ([program, ...args], env) => runChild(program, args, { cwd: root, env });
 
 async function runVitest({ name, projects, files, needsDocker }, size) {
   const why = needsDocker ? await whyNoDocker() : undefined;
@@ -40,6 +38,7 @@ async function runVitest({ name, projects, files, needsDocker }, size) {
   const totalsFile = join(scratch, 'totals.json');
   const command = [
     process.execPath,
+    'scripts/launch.mjs', // ends Vitest with this process
     vitest,
     'run',
     ...files,
@@ -53,10 +52,10 @@ async function runVitest({ name, projects, files, needsDocker }, size) {
   await rm(scratch, { recursive: true, force: true });
   if (code !== 0 && totals.failed.length === 0)
     totals.failed.push({ test: name, why: `vitest ended with code ${code}` });
-  const notRun = files.filter((file) => !totals.times?.some((time) => time.file === file));
+  const missed = files.filter((file) => !totals.times?.some((time) => time.file === file));
   return {
     ...totals,
-    skipped: [...totals.skipped, ...notRun.map((file) => ({ file, why: 'vitest did not run it' }))],
+    skipped: [...totals.skipped, ...missed.map((file) => ({ file, why: 'vitest did not run it' }))],
   };
 }
 
@@ -73,7 +72,7 @@ async function timed(name, work) {
   return { ...(await work()), name, seconds: (performance.now() - startedAt) / 1000 };
 }
 
-async function runSelections(selections) {
+async function runSelections(selections, unmet) {
   const why = await buildIfNeeded().catch((error) => error.message);
   if (why !== undefined)
     return [{ ...noTotals(), name: 'build', seconds: 0, failed: [{ test: 'build', why }] }];
@@ -84,7 +83,12 @@ async function runSelections(selections) {
     if (part?.command) results.push(await timed(selection, () => runCommand(selection, part.command)));
     for (const suite of suitesOf(selection)) {
       const name = part && selection !== suite.name ? `${selection}, ${suite.name}` : suite.name;
-      results.push(await timed(name, () => runVitest(suite, part ? 'full' : 'short')));
+      const planned = suite.files.map((file) => ({ file, why: whyNotRun(file, unmet) }));
+      const notRun = planned.filter(({ why }) => why !== undefined);
+      const files = planned.filter(({ why }) => why === undefined).map(({ file }) => file);
+      const work = () => runVitest({ ...suite, files }, part ? 'full' : 'short');
+      const result = files.length > 0 ? await timed(name, work) : { ...noTotals(), name, seconds: 0 };
+      results.push({ ...result, notRun });
     }
   }
   return results;
@@ -102,13 +106,16 @@ function parseArguments([option, ...parts]) {
 }
 
 const { selections, error } = parseArguments(process.argv.slice(2));
+const isNpmTest = selections?.includes('test');
+const mayLeaveOut = isNpmTest && !process.env.CI;
 if (error !== undefined) {
   process.stderr.write(`${error}\n`);
   process.exitCode = 2;
-} else if (await hasPrograms({ forAllTests: !selections.includes('test') })) {
+} else if (mayLeaveOut || (await hasPrograms({ forAllTests: !isNpmTest }))) {
+  const unmet = mayLeaveOut ? await findUnmetNeeds() : {};
   // The tests start several hundred processes that load the same modules.
   process.env.NODE_COMPILE_CACHE ??= join(root, 'node_modules', '.cache', 'node');
-  const { text, hasPassed } = summarize(await runSelections(selections));
+  const { text, hasPassed } = summarize(await runSelections(selections, unmet));
   process.stdout.write(`\n${text}`);
   process.exitCode = hasPassed ? 0 : 1;
 }

@@ -26,6 +26,47 @@ jobs:
           persist-credentials: false
       - run: .ci/in-container
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      # The runner has Java and Maven.
+      - run: brew install postgresql@18
+      - run: npm ci
+      - run: npm test
+      - run: npm run test:one -- stack-lifecycle.it stop-stack.it
+      - run: npm start -- --servers --once
+      - run: npm run pack
+
+  # Servers need WSL, so this job has only regions in memory. Many home directories have a space in their path.
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 30
+    defaults:
+      run:
+        shell: cmd
+        working-directory: with space
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          path: with space
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      - run: npm start -- --once
+      - run: npm run pack
+      - run: npm run test:one -- npm-scripts
+      # With CI, the missing servers would be a failure.
+      - run: set "CI=" && npm test
+
   # With development dependencies, because the bundles contain some of them.
   audit:
     runs-on: ubuntu-24.04

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundledPackages } from '../licences.mjs';
-import { root } from '../node.mjs';
+import { npmCommand, root } from '../node.mjs';
 import { publishedPackages } from './write-packages.mjs';
 
 /** npm refers to a component as `name@version`. */
@@ -25,7 +25,9 @@ function requiredPackages() {
  */
 export function createSbom() {
   const args = ['sbom', '--package-lock-only', '--include=dev', '--sbom-format=cyclonedx'];
-  const all = JSON.parse(execFileSync('npm', args, { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 26 }));
+  const all = JSON.parse(
+    execFileSync(...npmCommand(args), { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 26 }),
+  );
   const components = new Map(all.components.map((one) => [one['bom-ref'], one]));
   const installs = new Map(all.dependencies.map(({ ref, dependsOn }) => [ref, dependsOn]));
   const bundles = new Map();

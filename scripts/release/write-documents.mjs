@@ -4,14 +4,14 @@
  */
 import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { root } from '../node.mjs';
+import { root, withSlashes } from '../node.mjs';
 
 /** The pages that a package has besides its README. Maps each path in the repository to the path in the package. */
 function pagesOf({ files }) {
   if (!files.includes('llms.txt')) return new Map();
-  const forUsers = globSync('docs/**/*.md', { cwd: root }).filter(
-    (path) => path !== 'docs/README.md' && !path.startsWith('docs/internals/'),
-  );
+  const forUsers = globSync('docs/**/*.md', { cwd: root })
+    .map(withSlashes)
+    .filter((path) => path !== 'docs/README.md' && !path.startsWith('docs/internals/'));
   return new Map([
     ...['llms.txt', ...forUsers].map((path) => [path, path]),
     ['libs/nestjs/README.md', 'docs/nestjs.md'],
@@ -46,8 +46,9 @@ const codeOrLink = /```[^]*?```|`[^`\n]*`|!?\[([^\]\n]*)\]\((?!\w+:)([^)#]+)(#[^
 function readWithLinks(source, path, pages, web) {
   return readFileSync(join(root, source), 'utf8').replace(codeOrLink, (code, text, file, anchor = '') => {
     if (file === undefined) return code;
-    const linked = join(dirname(source), file);
-    if (pages.has(linked)) return `[${text}](${relative(dirname(path), pages.get(linked))}${anchor})`;
+    const linked = withSlashes(join(dirname(source), file));
+    if (pages.has(linked))
+      return `[${text}](${withSlashes(relative(dirname(path), pages.get(linked)))}${anchor})`;
     return web === undefined ? text : `[${text}](${web}/${linked}${anchor})`;
   });
 }

@@ -5,9 +5,9 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, dirname, join, matchesGlob, relative } from 'node:path';
+import { basename, dirname, join, matchesGlob, relative, toNamespacedPath } from 'node:path';
 import { packageFolders } from '../build.mjs';
-import { root } from '../node.mjs';
+import { npmCommand, root, withSlashes } from '../node.mjs';
 import { writeGuides, writeReadme } from './write-documents.mjs';
 
 const readText = (...path) => readFileSync(join(...path), 'utf8');
@@ -37,7 +37,9 @@ export function writePackages(destination, repository) {
     const manifests = packages.map((one) => writeManifest(one, imported, repository));
     const args = ['pack', '--loglevel=error', ...packages.map(({ copy }) => copy)];
     const options = { cwd: copies, encoding: 'utf8' };
-    const files = execFileSync('npm', [...args, '--pack-destination', destination], options).split('\n');
+    const files = execFileSync(...npmCommand([...args, '--pack-destination', destination]), options).split(
+      '\n',
+    );
     return manifests.map((manifest, index) => ({ manifest, tarball: join(destination, files[index]) }));
   } finally {
     rmSync(copies, { recursive: true });
@@ -48,7 +50,9 @@ function copyFiles({ folder, manifest, copy }, repository) {
   const from = join(root, folder);
   const included = manifest.files.filter((pattern) => !pattern.startsWith('!'));
   const excluded = manifest.files.filter((pattern) => pattern.startsWith('!'));
-  const filter = (path) => !excluded.some((pattern) => matchesGlob(relative(from, path), pattern.slice(1)));
+  // On Windows, some versions of Node pass a path with the prefix of its namespace.
+  const inPackage = (path) => relative(toNamespacedPath(from), toNamespacedPath(path));
+  const filter = (path) => !excluded.some((pattern) => matchesGlob(inPackage(path), pattern.slice(1)));
   for (const path of globSync(included, { cwd: from })) {
     cpSync(join(from, path), join(copy, path), { recursive: true, filter });
   }
@@ -85,7 +89,7 @@ function writeManifest({ folder, manifest, copy }, imported, repository) {
   );
   // npm rejects the provenance of a package that does not name the repository that built it.
   if (repository !== undefined) {
-    published.repository = { type: 'git', url: `git+${repository}.git`, directory: folder };
+    published.repository = { type: 'git', url: `git+${repository}.git`, directory: withSlashes(folder) };
   }
   writeFileSync(join(copy, 'package.json'), `${JSON.stringify(published, null, 2)}\n`);
   return published;

@@ -1,8 +1,10 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { join, matchesGlob, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { assignTests, longParts, patterns } from '../../scripts/test-suites.mjs';
+import { programs } from '@atoll/devstack/programs/programs.js';
+import { withSlashes } from '../../scripts/node.mjs';
+import { assignTests, longParts, patterns, whyNotRun } from '../../scripts/test-suites.mjs';
 import { summarize } from '../../scripts/test-summary.mjs';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
@@ -12,7 +14,7 @@ describe('the test commands', () => {
   const listed = (JSON.parse(json) as { projectName: string; file: string }[]).map(
     ({ projectName, file }) => ({
       projectName,
-      file: relative(repositoryRoot, file),
+      file: withSlashes(relative(repositoryRoot, file)),
     }),
   );
   const suitesOf = assignTests(listed);
@@ -42,6 +44,30 @@ describe('the test commands', () => {
     const canSkip = /\b(requiredProgram\((?!context, 'java')|launchChromium\(|startPgBouncer\(|tags: 'long')/;
     const others = inNpmTest.filter((file) => file !== 'test/conventions/test-commands.spec.ts');
     expect(others.filter((file) => canSkip.test(readText(file)))).toEqual([]);
+  });
+
+  it.each([
+    ['git', /\btrackedFiles\(/],
+    ['java', /\brequiredProgram\(/],
+    ['shell', /#!\/bin\/|\('(ba)?sh',|'sleep \d/],
+  ])('leave out exactly the files of `npm test` that need %s, if it is missing', (need, use) => {
+    const leftOut = inNpmTest.filter((file) => whyNotRun(file, { [need]: 'missing' }) !== undefined);
+    expect(leftOut).toEqual(inNpmTest.filter((file) => use.test(readText(file))));
+  });
+
+  it.each([
+    ['with CI', [], 'true'],
+    ['in the gate', ['--gate'], ''],
+  ])('fail without servers %s', (_where, options, CI) => {
+    // A setting also prevents an installation.
+    const hidden = Object.keys(programs).map((name) => [`ATOLL_${name.toUpperCase()}`, '/nowhere']);
+    const { status, stdout, stderr } = spawnSync(process.execPath, ['scripts/test.mjs', ...options], {
+      cwd: repositoryRoot,
+      encoding: 'utf8',
+      env: { ...Object.fromEntries(hidden), CI },
+    });
+    expect([status, stdout]).toEqual([1, '']);
+    expect(stderr).toMatch(/Postgres 15 or newer|WSL/);
   });
 
   it('keep regions on real servers in `npm test`', () => {
@@ -105,6 +131,20 @@ describe('the summary', () => {
       '10 passed, 0 failed, 3 skipped',
       '',
     ]);
+  });
+
+  it('ends with the files that were not run and what to install, and passes', () => {
+    const notRun = ['a.spec.ts', 'b.spec.ts'].map((file) => ({ file, why: 'Install:\nJava' }));
+    const { text, hasPassed } = summarize([{ ...suite('adapters'), notRun }]);
+    expect(text.split('\n').slice(-7, -1)).toEqual([
+      'not run:',
+      '  - a.spec.ts',
+      '  - b.spec.ts',
+      '  Install:',
+      '  Java',
+      '5 passed, 0 failed, 0 skipped, 2 files not run',
+    ]);
+    expect(hasPassed).toBe(true);
   });
 
   it('passes a run only if no test was skipped', () => {

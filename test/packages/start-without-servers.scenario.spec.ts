@@ -8,8 +8,8 @@ import { installMillisMax } from './pack-all.js';
 import { run } from './run.js';
 
 it(
-  '`npm ci && npm start` passes the tour in memory on a machine with only Node',
-  { timeout: 2 * installMillisMax },
+  '`npm start` and `npm test` pass in memory on a machine with only Node',
+  { timeout: 4 * installMillisMax },
   async () => {
     const clone = await mkdtemp(join(tmpdir(), 'atoll-clone-'));
     onTestFinished(() => rm(clone, { recursive: true, force: true }));
@@ -21,5 +21,10 @@ it(
 
     expect(output).toContain('in memory');
     expect(output).toContain('The tour passed');
+
+    const tested = await run('npm', ['test'], clone, { ...environment, CI: '' });
+
+    expect(tested).toContain('  - test/integration/region-faults.it.spec.ts\n  Missing programs:');
+    expect(tested).toMatch(/^\d{4,} passed, 0 failed, 0 skipped, \d+ files not run$/m);
   },
 );

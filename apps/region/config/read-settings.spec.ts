@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { devNull, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
@@ -170,7 +170,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
       ],
       [{ grpc: '0.0.0.0:7420' }, /^ATOLL_ADVERTISE is missing: `grpc` listens/],
       [{ postgresUrl: 'postgres://db/atoll' }, /postgresUrl is set too; remove one/],
-      [{ tokensFile: '/dev/null' }, /^tokensFile \(in .*\): \/dev\/null is empty; for example/],
+      [{ tokensFile: devNull }, /^tokensFile \(in .*\): \S+null? is empty; for example/],
       [{ tokensFile: '[a]' }, /must be the path of a file/],
       [{ regionFile: 'a' }, /^regionFile .*unknown setting/],
       [{ constructor: 'a' }, /^constructor .*unknown setting/],
@@ -331,7 +331,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ['ATOLL_TOKENS', '[{ issuer: b, claims: { scope: " " }, role: read, name: a }]', /must not be blank/],
     ['ATOLL_ISSUERS', '{ a: { issuer: b, keys: /keys } }', /a\.audience /],
     ['ATOLL_ISSUERS', '{ a: { issuer: b, audience: c, keys: http://example.org } }', /or an https URL/],
-    ['ATOLL_ISSUERS', '{ a: { issuer: b, audience: c, keys: /dev/null } }', /not a JSON Web Key Set/],
+    ['ATOLL_ISSUERS', `{ a: { issuer: b, audience: c, keys: ${devNull} } }`, /not a JSON Web Key Set/],
     ['ATOLL_KAFKA_SASL', '{ us: { mechanism: oauthbearer, tokenFile: /a } }', /the token to us unencrypted/],
     ['ATOLL_TOKENS', '[{', /ATOLL_TOKENS: is not valid YAML or JSON/],
     ['ATOLL_TOKENS_FILE', '/nowhere/tokens', /ATOLL_TOKENS_FILE: cannot read \/nowhere\/tokens/],

@@ -13,7 +13,7 @@ for name in "${!KAFKA_@}"; do
   key=${key//__/$'\n'}
   key=${key//_/.}
   key=${key//$'\n'/_}
-  printf '%s=%s\n' "${key,,}" "${!name}"
+  printf '%s=%s\n' "$(tr '[:upper:]' '[:lower:]' <<<"$key")" "${!name}"
 done >"$config"
 
 read -r -a heap <<<"${KAFKA_HEAP_OPTS:--Xmx1G -Xms1G}"

@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { startAtoll } from '@atoll/testing';
 import type { Boards } from '../model.js';
@@ -12,6 +13,8 @@ import { startService } from '../service/start-service.js';
 
 const quota = 12;
 const source = (path: string) => join(import.meta.dirname, '../..', path);
+const cli = fileURLToPath(new URL('bin/atoll.js', import.meta.resolve('@atoll/cli/package.json')));
+const parent = process.ppid;
 
 // First, so that a port in use is reported at once. Until the regions run, a browser asks again each second.
 let respond: RequestListener = (_request, response) =>
@@ -32,7 +35,7 @@ const { token } = atoll;
 
 for (const type of ['board', 'card']) {
   const args = ['import', type, source(`demo/${type}s.csv`), '--csv', '--endpoint', `us=${atoll.regions.us}`];
-  const { stdout } = await promisify(execFile)('atoll', args, {
+  const { stdout } = await promisify(execFile)(process.execPath, [cli, ...args], {
     env: { ...process.env, ATOLL_TOKEN: token },
   });
   console.log(`atoll import ${type}: ${stdout.trim()}`);
@@ -67,7 +70,17 @@ respond = ({ method, url }, response) => {
 console.log(`\nFor the atoll CLI: --endpoint us=${atoll.regions.us} eu=${atoll.regions.eu}`);
 console.log(`Open http://127.0.0.1:${(server.address() as AddressInfo).port}. Ctrl-C stops everything.`);
 
-await new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve));
+await new Promise<void>((resolve) => {
+  process.on('SIGINT', resolve).on('SIGTERM', resolve);
+  // A killed npm sends no signal. Signal 0 only checks that a process exists.
+  setInterval(() => {
+    try {
+      process.kill(parent, 0);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ESRCH') resolve();
+    }
+  }, 200).unref();
+});
 server.close().closeAllConnections();
 await Promise.all(services.map((service) => service.close()));
 await atoll.stop();

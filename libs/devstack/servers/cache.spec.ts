@@ -1,13 +1,13 @@
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { cached, chooseCache } from './cache.js';
-import { isReachableBy } from '../programs/cache-directory.js';
+import { isReachableBy, reachableTmpdir } from '../programs/cache-directory.js';
 import { StackResources } from '../processes/stack-resources.js';
 import { identify } from '../processes/processes.js';
 import { progressTo } from '../progress.js';
 
+const otherUser = 2 ** 31 - 2;
 let root: string;
 let resources: StackResources;
 
@@ -19,7 +19,8 @@ function newResources(): StackResources {
 }
 
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), 'atoll-cache-spec-'));
+  // On macOS, only its owner can enter the usual directory for temporary files.
+  root = mkdtempSync(join(reachableTmpdir(otherUser), 'atoll-cache-spec-'));
   chmodSync(root, 0o755);
   resources = newResources();
 });
@@ -78,7 +79,6 @@ describe('the cache', () => {
     mkdirSync(closed);
     chmodSync(closed, 0o700);
     vi.stubEnv('ATOLL_CACHE', join(closed, 'cache'));
-    const otherUser = 2 ** 31 - 2;
     expect(isReachableBy(otherUser, root)).toBe(true);
     expect(isReachableBy(otherUser, closed)).toBe(false);
     expect(chooseCache(resources, otherUser).root).not.toContain(closed);
