@@ -86,6 +86,7 @@ export const longParts = {
   mutants: { command: ['npm', 'run', 'mutants'] },
   adapters: { files: ['{libs,apps,test/compatibility}/**/*.it.spec.ts'] },
   browsers: { files: ['test/integration/{console*,live/**}', 'test/packages/board.*'] },
+  tour: { files: ['test/packages/tour.*'] },
   faults: { files: ['test/integration/{faults,strong}/**'] },
   distance: { files: ['test/integration/distance/**'] },
   histories: { files: ['test/integration/{histories/**,benchmarks.*,document.*}'] },

@@ -110,6 +110,7 @@ jobs:
           - mutants
           - adapters
           - browsers
+          - tour
           - faults
           - distance
           - histories

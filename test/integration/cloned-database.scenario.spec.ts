@@ -9,7 +9,7 @@ import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import { createRegionClient, handOverAll, type RegionClient } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
-import { paceOf } from '@atoll/demo/workload/progress.js';
+import { paceOf } from '@atoll/demo/workload/pace.js';
 import { atollCli } from '../../libs/testing/programs.js';
 import { freePort } from '../api/free-port.js';
 import { Load } from '../histories/load.js';

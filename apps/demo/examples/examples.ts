@@ -36,7 +36,7 @@ const unitsSold = new WeakMap<ExampleClient, number>();
 
 const lastUnits: Example = {
   name: 'last units',
-  summary: 'each region sells only the units in its escrow: never more than there are',
+  summary: `${3 * customersPerRegion} customers want ${unitsLeft} units, and each region sells only its share; afterwards, 3 more arrive`,
   entity: (client) => ({ type: 'stock', id: client.id('last-units') }),
   prepare(client) {
     const [us, ...others] = client.regions;
@@ -78,7 +78,7 @@ const lastUnits: Example = {
 
 const viewing: Example = {
   name: 'viewing position',
-  summary: 'the highest value wins, not the last write',
+  summary: 'the furthest position in a film wins, in milliseconds, and not the last write',
   entity: (client) => ({ type: 'viewing', id: client.id('film') }),
   async whilePartitioned(client) {
     const positions = [61_000, 125_000, 90_000];
@@ -96,18 +96,17 @@ const likesSentTwice = 15;
 
 const likes: Example = {
   name: 'likes',
-  summary: 'an exact sum, although some likes were sent to two regions',
+  summary: `the count is exactly ${3 * likesPerRegion + likesSentTwice}, although ${likesSentTwice} likes were sent to two regions`,
   entity: (client) => ({ type: 'post', id: client.id('post') }),
   async whilePartitioned(client) {
     const like = { field: 'likes', op: 'increment', by: 1 };
-    for (const region of client.regions) {
-      for (let count = 0; count < likesPerRegion; count += 1)
-        await client.write(region, likes.entity(client), like);
-    }
+    const post = likes.entity(client);
+    const fans = client.regions.flatMap((region) => Array<string>(likesPerRegion).fill(region));
+    await Promise.all(fans.map((region) => client.write(region, post, like)));
     const [us, eu] = client.regions;
-    for (let count = 0; count < likesSentTwice; count += 1) {
-      await client.writeInTwoRegions(us, eu, likes.entity(client), like);
-    }
+    await Promise.all(
+      Array.from({ length: likesSentTwice }, () => client.writeInTwoRegions(us, eu, post, like)),
+    );
   },
   show: (value) => showFields(value, 'likes'),
   expect: (client, { healed: together }) => [
@@ -283,7 +282,7 @@ const payment: Example = {
   async afterHeal(client) {
     const [us] = client.regions;
     const read = await client.readStrong(us, payment.entity(client));
-    for (const region of client.regions) await client.readStrong(region, payment.entity(client));
+    await Promise.all(client.regions.map((region) => client.readStrong(region, payment.entity(client))));
     const attempts = client.regions.map((region) => client.compareAndSet(region, read, 'capturedBy', region));
     const captured = (await Promise.all(attempts)).filter(Boolean).length;
     paymentOutcomes.set(client, { rejected: paymentOutcomes.get(client)?.rejected ?? 0, captured });

@@ -1,3 +1,5 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import type { Output } from '@atoll/cli/terminal/output.js';
 import type { RegionClient } from '@atoll/client/admin';
 import type { HistoryRecorder } from '../history/history-recorder.js';
 import { totalsOf, totalsText } from '../workload/retail-plan.js';
@@ -26,23 +28,29 @@ export interface CheckStep {
   readonly retail: ReplayedLines;
   readonly document: ReplayedDocument;
   readonly examples: readonly ExampleResult[];
+  readonly output: Output;
   readonly converge: () => Promise<void>;
 }
 
-export type TourFindings = Omit<TourReport, 'lagMillis' | keyof TourRun>;
+export type TourFindings = Omit<TourReport, 'lag' | keyof TourRun>;
 
 /** Checks the run: compares the recorded history of the clients with the final state of every region. */
 export async function checkTour(step: CheckStep): Promise<TourFindings> {
   const { clients, recorder, before, examples, retail } = step;
+  step.output.say(
+    '   The values, events and conflicts of every region are compared with what the clients sent.',
+  );
   const evidence = await readEvidence(clients, recorder, step.converge);
   const historyCheck = checkWrites(evidence, recorder, before);
-  const { commands, concurrent } = measureConcurrency(evidence, (id) => retail.mutationIds.has(id));
+  const { commands, concurrent } = measureConcurrency(evidence, ({ mutationId }) =>
+    retail.mutationIds.has(mutationId),
+  );
   const { again, elsewhere, raced } = retail.counts.retried;
   const found: Omit<TourFindings, 'passed' | 'failures'> = {
     converged: isConverged(evidence) && historyCheck.differences === 0,
     lostWrites: historyCheck.lostWrites,
     doubleApplied: historyCheck.doubleApplied,
-    conflicts: compareConflicts(evidence),
+    conflicts: compareConflicts(evidence, recorder.run),
     retail: compareRetail(step, evidence),
     document: compareDocument(step.document, evidence),
     concurrency: {
@@ -54,10 +62,10 @@ export async function checkTour(step: CheckStep): Promise<TourFindings> {
       ...retail.counts.retried,
       total: again + elsewhere + raced,
       answeredAsBefore: retail.counts.answeredAsBefore,
-      duplicates: countDuplicates(evidence),
+      duplicates: countDuplicates(evidence, retail.mutationIds),
     },
     moves: retail.counts.moves,
-    partitionSeconds: retail.partitionSeconds,
+    partition: retail.partition,
     examples: examples.map(({ name, passed, expectations, table }) => ({
       name,
       passed,
@@ -85,7 +93,6 @@ function compareRetail(
     totalsEqualSequentialPass: Object.values(digest).every((found) => found === digestOfSequentialPass),
     digest,
     digestOfSequentialPass,
-    commandsPerSecond: Math.round(retail.counts.commands / retail.seconds),
   };
 }
 
@@ -93,15 +100,13 @@ function compareDocument(
   document: ReplayedDocument,
   evidence: readonly RegionEvidence[],
 ): TourReport['document'] {
-  const texts = evidence.map(
-    ({ entities }) =>
-      entities.find(({ type, id }) => type === document.entity.type && id === document.entity.id)?.value?.[
-        'body'
-      ],
-  );
+  const isDocument = ({ type, id }: EntityRef): boolean =>
+    type === document.entity.type && id === document.entity.id;
+  const texts = evidence.map(({ entities }) => entities.find(isDocument)?.value?.['body']);
   const { writers, transactions, runs, longestChain } = document;
   return {
     transactions,
+    concurrent: measureConcurrency(evidence, isDocument).concurrent,
     writers,
     runs,
     longestChain,
@@ -111,8 +116,7 @@ function compareDocument(
 }
 
 /** The minimums below apply only to inputs with at least this many lines. */
-const linesForThresholds = 5_000;
-const conflictsMin = 100;
+const linesForThresholds = 1_000;
 const retriesMin = 200;
 const concurrentShareMin = 0.05;
 
@@ -121,29 +125,40 @@ function failuresOf(
   found: Omit<TourFindings, 'passed' | 'failures'>,
   { lines }: TourInput,
 ): readonly string[] {
-  const { conflicts, retail, document, concurrency, retries, moves, historyCheck } = found;
+  const { conflicts, retail, document, concurrency, retries, moves, partition, historyCheck } = found;
   const isLarge = lines.length >= linesForThresholds;
   const requirements: readonly (readonly [boolean, string])[] = [
     [found.converged, 'the regions have different values'],
     [found.lostWrites === 0, `${found.lostWrites} acknowledged writes are lost`],
-    [found.doubleApplied === 0, `${found.doubleApplied} commands were applied twice`],
+    [found.doubleApplied === 0, `${found.doubleApplied} writes were applied twice`],
     [historyCheck.phantoms === 0, `${historyCheck.phantoms} effects have no acknowledged write`],
-    [historyCheck.checked.unknown === 0, `${historyCheck.checked.unknown} commands have an unknown outcome`],
-    [historyCheck.checked.failed === 0, `${historyCheck.checked.failed} commands were rejected`],
+    [historyCheck.checked.unknown === 0, `${historyCheck.checked.unknown} writes have an unknown outcome`],
+    [historyCheck.checked.failed === 0, `${historyCheck.checked.failed} writes were rejected`],
     [conflicts.sameInAllRegions, 'the regions list different conflicts'],
     [
       conflicts.problems.length === 0,
       `the conflicts do not fit the events, first in ${conflicts.problems[0]}`,
     ],
-    [!isLarge || conflicts.listed >= conflictsMin, `only ${conflicts.listed} conflicts are listed`],
-    [retail.linesReplayed === lines.length, `only ${retail.linesReplayed} lines were replayed`],
-    [retail.totalsEqualSequentialPass, 'the totals differ from a sequential pass over the file'],
+    [
+      conflicts.coupons === partition.coupons,
+      `${partition.coupons} carts got two coupons, but ${conflicts.coupons} have a conflict`,
+    ],
+    [
+      retries.duplicates >= retries.raced,
+      `${retries.raced} writes went to both sides of the partition, but only ${retries.duplicates} are duplicates`,
+    ],
+    [
+      retries.answeredAsBefore >= retries.again + retries.elsewhere,
+      'a retry did not return the first result',
+    ],
+    [retail.linesReplayed === lines.length, `only ${retail.linesReplayed} purchases were replayed`],
+    [retail.totalsEqualSequentialPass, 'the units sold differ from the sums of the purchases'],
     [document.sameInAllRegions, 'the document differs between the regions'],
-    [document.equalsBareReplay, 'the document differs from a replay in one process'],
-    [!isLarge || retries.total >= retriesMin, `only ${retries.total} commands were sent twice`],
+    [document.equalsBareReplay, 'the document differs from a replay without Atoll'],
+    [!isLarge || retries.total >= retriesMin, `only ${retries.total} writes were sent twice`],
     [
       !isLarge || concurrency.share >= concurrentShareMin,
-      `only ${(concurrency.share * 100).toFixed(1)} % of the commands were concurrent with another region`,
+      `only ${(concurrency.share * 100).toFixed(1)}% of the writes were concurrent with another region`,
     ],
     [
       moves.readTheirWrites === moves.customers,

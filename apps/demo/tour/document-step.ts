@@ -5,6 +5,7 @@ import { replayDocument } from '../workload/document-replay.js';
 import type { Workload } from '../workload/workload.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
+import { formatCount } from './format-count.js';
 import type { TourInput } from './tour-input.js';
 
 export interface DocumentStep {
@@ -42,8 +43,10 @@ export async function replayText({
   const runs = runsOf(input.trace, input.transactions, runLengthMax);
   const chain = longestChain(runs);
   output.say(
-    `   ${input.transactions} transactions of two authors, in ${shortest.join(' and ')}: ${runs.length} requests, ` +
-      `${chain} of them in a chain in which each author waits for the other`,
+    `   Two authors, in ${shortest.join(' and ')}, type ${formatCount(input.transactions)} recorded edits into one text.`,
+  );
+  output.say(
+    `   An edit waits for the edits that its author had seen: ${chain} trips over the link, one after another.`,
   );
   await replayDocument({ workload, entity, regions: shortest, runs, bare });
   return {

@@ -16,6 +16,12 @@ export interface ExamplesStep {
 /** Runs the examples, and prints each as a table. */
 export async function runExamplesStep(step: ExamplesStep): Promise<readonly ExampleResult[]> {
   const { workload, stack, run, output, converge } = step;
+  output.say(
+    '   Each example writes to one entity while all links are cut. Its table shows what each region reads',
+  );
+  output.say(
+    '   during the partition, when the links are healed, and in some examples after a further write.',
+  );
   const results = await runExamples(
     {
       workload,
@@ -33,10 +39,11 @@ export async function runExamplesStep(step: ExamplesStep): Promise<readonly Exam
     },
     examples,
   );
-  for (const { name, summary: summary, table, expectations } of results) {
+  for (const { name, summary, table, expectations } of results) {
     output.say(`\n   ${name}: ${summary}`);
     output.table(table, '     ');
     for (const { what, holds } of expectations) if (!holds) output.say(`     FAILED: ${what}`);
   }
+  output.say();
   return results;
 }

@@ -6,6 +6,7 @@ import { readAllConflicts, shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '../history/concurrency.js';
 import { checkConflicts } from '../history/check-conflicts.js';
+import type { HistoryEvent } from '../history/history-event.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';
 import { checkRun, valueKey } from '../history/check-run.js';
 import type { RunResult } from '../history/run-result.js';
@@ -65,7 +66,7 @@ export function checkWrites(
 }
 
 /** Checks the conflicts of the first region against its histories, and compares them with those of the other regions. */
-export function compareConflicts(evidence: readonly RegionEvidence[]): TourReport['conflicts'] {
+export function compareConflicts(evidence: readonly RegionEvidence[], run: string): TourReport['conflicts'] {
   const histories = evidence[0]?.histories ?? [];
   const [first = [], ...others] = evidence.map(({ conflicts }) => {
     const byEntity = Map.groupBy(conflicts, ({ type, entityId }) => `${type}/${entityId}`);
@@ -80,6 +81,9 @@ export function compareConflicts(evidence: readonly RegionEvidence[]): TourRepor
   });
   return {
     listed: first.flat().length,
+    coupons: first.filter((ofEntity) =>
+      ofEntity.some(({ field, sides }) => field === 'coupon' && JSON.stringify(sides).includes(run)),
+    ).length,
     sameInAllRegions: others.every((other) => isDeepStrictEqual(other, first)),
     problems,
   };
@@ -101,13 +105,13 @@ export function isConverged(evidence: readonly RegionEvidence[]): boolean {
   return allApplied && values.every((one) => isDeepStrictEqual(one, values[0]));
 }
 
-/** Counts the commands of the replay that were concurrent with a command of another region on the same entity. */
+/** Counts the chosen commands that were concurrent with a command of another region on the same entity. */
 export function measureConcurrency(
   evidence: readonly RegionEvidence[],
-  isOfReplay: (mutationId: string) => boolean,
+  isChosen: (event: HistoryEvent) => boolean,
 ): Concurrency {
   const counts = (evidence[0]?.histories ?? []).map((history) =>
-    concurrencyOf(historyEvents(history).filter(({ mutationId }) => isOfReplay(mutationId))),
+    concurrencyOf(historyEvents(history).filter(isChosen)),
   );
   return {
     commands: counts.reduce((sum, { commands }) => sum + commands, 0),
@@ -115,12 +119,14 @@ export function measureConcurrency(
   };
 }
 
-export function countDuplicates(evidence: readonly RegionEvidence[]): number {
-  const [first] = evidence;
-  return (first?.histories ?? []).reduce(
-    (sum, { entries }) => sum + entries.filter(({ state }) => state === 'duplicate').length,
-    0,
-  );
+/** Counts the events of these commands that have no effect, because another region has executed the command too. */
+export function countDuplicates(
+  evidence: readonly RegionEvidence[],
+  mutationIds: ReadonlySet<string>,
+): number {
+  return (evidence[0]?.histories ?? [])
+    .flatMap(({ entries }) => entries)
+    .filter(({ state, mutationId }) => state === 'duplicate' && mutationIds.has(mutationId)).length;
 }
 
 /** Units that a region has sold of each product since the start of the run. */

@@ -5,20 +5,19 @@ import type { HistoryRecorder } from '../history/history-recorder.js';
 import { valueKey } from '../history/check-run.js';
 import { changeInBatch, type BatchedChange } from '../workload/batch.js';
 import { readAll } from '../workload/evidence.js';
-import type { LagProbe } from '../workload/lag-probe.js';
-import { paceOf, trackProgress } from '../workload/progress.js';
-import { rateByLoad } from '../workload/rate-by-load.js';
 import type { RetailLine } from '../workload/retail-file.js';
 import { planRetail } from '../workload/retail-plan.js';
 import {
   raceLines,
-  replayRetail,
+  replayBatched,
+  replayMoving,
   startCounts,
   type ReplayCounts,
   type RetailReplay,
 } from '../workload/retail-replay.js';
 import type { Workload } from '../workload/workload.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
+import { formatCount } from './format-count.js';
 import type { TourInput } from './tour-input.js';
 
 export interface ReplayStep {
@@ -27,31 +26,30 @@ export interface ReplayStep {
   readonly input: TourInput;
   readonly output: Output;
   readonly recorder: HistoryRecorder;
-  readonly probe: LagProbe;
+  readonly before: ReadonlyMap<string, number>;
+}
+
+/** What happened while all links were cut. */
+export interface Partition {
+  readonly seconds: number;
+  /** Commands of the replay that got their response. */
+  readonly commands: number;
+  /** Carts that got different coupons in two regions. */
+  readonly coupons: number;
 }
 
 export interface ReplayedLines {
   readonly counts: ReplayCounts;
-  /** How long all links were cut. */
-  readonly partitionSeconds: number;
-  readonly seconds: number;
+  readonly partition: Partition;
   /** Mutation ids of the replayed commands, without the coupons that are granted during the partition. */
   readonly mutationIds: ReadonlySet<string>;
 }
 
-/**
- * Everything runs on one machine. At full load the lag between regions would be the time that processes wait for a CPU.
- * The minimum lets the tour end on a machine that is busy with other programs.
- */
-const load = { busyShare: 0.5, perSecondMin: 200, perSecondMax: 1_000 };
-/** Carts that get a coupon in both regions during the partition. Each causes a conflict. */
+/** The most carts that get a coupon in both regions during the partition. Each causes a conflict. */
 const couponCarts = 130;
-const partitionFrom = 0.35;
-const partitionUntil = 0.65;
-/** The lag is measured from this share of the replay on, when the processes have compiled their busy functions. */
-const measureFrom = 0.1;
-/** And again from this share on, when the regions have caught up after the partition. */
-const measureAgainFrom = 0.75;
+/** The shares of the replay between which all links are cut. */
+const partitionFrom = 0.25;
+const partitionUntil = 0.75;
 
 /** The counters before the replay. They are not 0 if the data of an earlier run was kept. */
 export async function readBefore(
@@ -78,89 +76,66 @@ export async function readBefore(
   return before;
 }
 
-/** Replays the lines in all regions in parallel. In the middle, all links are cut. */
+/** Replays the lines in all regions in parallel, as fast as they respond. In the middle, all links are cut. */
 export async function replayLines(step: ReplayStep): Promise<ReplayedLines> {
-  const { workload, stack, input, output, recorder, probe } = step;
+  const { workload, stack, input, output, recorder, before } = step;
+  const { lines } = input;
   const regions = stack.regions.map(({ region }) => region);
-  const plan = planRetail(input.lines, regions);
-  const total = 2 * input.lines.length;
-  const progress = trackProgress(total);
+  const plan = planRetail(lines, regions);
   const counts = startCounts();
-  const replay: RetailReplay = {
-    workload,
-    lines: input.lines,
-    plan,
-    progress,
-    counts,
-    pace: paceOf(rateByLoad(load)),
-  };
+  const replay: RetailReplay = { workload, lines, plan, counts, before };
   const { longest } = await rankedPairs(stack);
-  const begun = performance.now();
   output.say(
-    `   ${input.lines.length} lines, ${total} commands, in ${regions.join(', ')}; ` +
-      `${plan.moving.length} customers move between regions`,
+    `   ${formatCount(lines.length)} purchases of an online shop go to ${regions.join(', ')}. Each writes to a cart and to a product.`,
   );
-  const printing = printProgress(replay, output);
-  void progress.reached(measureFrom).then(() => probe.begin());
-  const replaying = replayRetail(replay);
-  const partitioning = partitionInTheMiddle({ ...step, replay, longest });
-  const [partitionSeconds] = await Promise.all([partitioning, replaying]);
-  const seconds = (performance.now() - begun) / 1000;
-  await printing;
-  const { again, elsewhere, raced } = counts.retried;
-  output.say(
-    `   ${counts.commands} commands, ${Math.round(counts.commands / seconds)} per second; sent twice on purpose: ` +
-      `${again} to the same region, ${elsewhere} to another, ${raced} to two regions during a network partition`,
-  );
-  const isOfLines = (field: string | null): boolean => field !== null && field !== 'coupon';
-  const written = recorder.operations.filter(({ kind, field }) => kind === 'increment' && isOfLines(field));
-  return {
-    counts,
-    partitionSeconds,
-    seconds,
-    mutationIds: new Set(written.map(({ mutationId }) => mutationId ?? '')),
+  output.say(`   ${plan.moving.length} customers move to another region while they shop.`);
+  const replayStaying = async (): Promise<Partition> => {
+    await replayBatched(replay, 0, partitionFrom);
+    const partition = await replayPartitioned(step, replay, longest);
+    output.say(`   The links are healed after ${partition.seconds} s.`);
+    await replayBatched(replay, partitionUntil, 1);
+    return partition;
   };
+  const [partition] = await Promise.all([replayStaying(), replayMoving(replay)]);
+  const written = recorder.operations.filter(({ kind }) => kind === 'increment');
+  return { counts, partition, mutationIds: new Set(written.map(({ mutationId }) => mutationId ?? '')) };
 }
 
-async function printProgress({ progress }: RetailReplay, output: Output): Promise<void> {
-  const begun = performance.now();
-  for (const share of [0.25, 0.5, 0.75]) {
-    await progress.reached(share);
-    const seconds = ((performance.now() - begun) / 1000).toFixed(1);
-    output.say(`   ${progress.done()} of ${progress.total} commands after ${seconds} s`);
-  }
-}
-
-async function partitionInTheMiddle(
-  step: ReplayStep & { readonly replay: RetailReplay; readonly longest: readonly [string, string] },
-): Promise<number> {
-  const { stack, output, recorder, probe, replay, longest } = step;
-  // Some lines are replayed only during the partition: the others alone do not reach the end.
-  await replay.progress.reached(partitionFrom);
-  await probe.pause();
-  const begun = performance.now();
+/** The partition lasts for a fixed part of the replay, so a fast machine has as much to merge as a slow one. */
+async function replayPartitioned(
+  step: ReplayStep,
+  replay: RetailReplay,
+  pair: readonly [string, string],
+): Promise<Partition> {
+  const { stack, output, recorder } = step;
   await cutAll(stack);
+  const begun = performance.now();
+  const commandsBefore = replay.counts.commands;
   recorder.fault('cut', 'every link', 'both ways');
-  output.say('   all links are cut');
+  output.say('   All links are cut, and the purchases continue in every region.');
   try {
-    await grantCoupons(step, longest);
-    await raceLines(replay, longest);
-    await replay.progress.reached(partitionUntil);
+    const [coupons] = await Promise.all([
+      grantCoupons(step, pair),
+      raceLines(replay, pair),
+      replayBatched(replay, partitionFrom, partitionUntil),
+    ]);
+    const { commands, retried } = replay.counts;
+    output.say(
+      `   ${pair.join(' and ')} set different coupons in ${coupons} carts, and both accept the same ${retried.raced} retried writes.`,
+    );
+    const seconds = Math.round((performance.now() - begun) / 100) / 10;
+    return { seconds, commands: commands - commandsBefore, coupons };
   } finally {
     await healAll(stack);
     recorder.fault('heal', 'every link', 'both ways');
   }
-  void replay.progress.reached(measureAgainFrom).then(() => probe.begin());
-  const seconds = Math.round((performance.now() - begun) / 100) / 10;
-  output.say(`   all links are healed after ${seconds} s`);
-  return seconds;
 }
 
-/** Sets the coupon of the same carts in two regions. */
+/** Sets the coupon of the same carts in two regions, and returns the number of carts. */
 async function grantCoupons(
   { workload, input }: ReplayStep,
   regions: readonly [string, string],
-): Promise<void> {
+): Promise<number> {
   const carts = [...new Set(input.lines.map(({ cart }) => cart))].slice(0, couponCarts);
   await Promise.all(
     regions.map((region) =>
@@ -175,4 +150,5 @@ async function grantCoupons(
       ),
     ),
   );
+  return carts.length;
 }

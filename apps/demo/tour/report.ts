@@ -1,11 +1,13 @@
-import type { LagByLink } from '../workload/lag-probe.js';
 import type { ReplayCounts } from '../workload/retail-replay.js';
 import type { RunResult } from '../history/run-result.js';
 import type { ExampleResult } from '../examples/run-examples.js';
+import type { MeasuredLag } from './lag-step.js';
+import type { Partition } from './replay-step.js';
 
 /** The circumstances of the run. */
 export interface TourRun {
-  readonly seconds: Readonly<Record<string, number>>;
+  /** The duration of the `start` of the regions, of each step, and of the whole `tour` without the start. */
+  readonly seconds: Readonly<Record<string, number>> & { readonly tour: number };
   /** Name of the file with the history of the clients, in the directory of the report. */
   readonly history: string | null;
   readonly regions: readonly string[];
@@ -35,6 +37,8 @@ export interface TourReport extends TourRun {
   readonly conflicts: {
     /** Open and past ones. */
     readonly listed: number;
+    /** Carts with a conflict between coupons of this run. */
+    readonly coupons: number;
     /** Writes that were lost without a conflict, and conflicts that the events do not justify. */
     readonly problems: readonly string[];
     readonly sameInAllRegions: boolean;
@@ -46,10 +50,11 @@ export interface TourReport extends TourRun {
     /** Each region's SHA-256, in hex, of the lines `sku=total\n`, sorted by bytes. */
     readonly digest: Readonly<Record<string, string>>;
     readonly digestOfSequentialPass: string;
-    readonly commandsPerSecond: number;
   };
   readonly document: {
     readonly transactions: number;
+    /** Transactions that were concurrent with one of the other author, by the events in the log. */
+    readonly concurrent: number;
     readonly writers: readonly [string, string];
     /** Number of requests; each has several consecutive transactions of one author. */
     readonly runs: number;
@@ -58,8 +63,7 @@ export interface TourReport extends TourRun {
     readonly equalsBareReplay: boolean;
     readonly sameInAllRegions: boolean;
   };
-  /** The time from a write in one region to its reader in the other, by link. Links without samples are missing. */
-  readonly lagMillis: LagByLink;
+  readonly lag: MeasuredLag;
   /** Commands of the replay that were concurrent with a command of another region on the same entity. */
   readonly concurrency: { readonly commands: number; readonly concurrent: number; readonly share: number };
   readonly retries: ReplayCounts['retried'] & {
@@ -68,8 +72,7 @@ export interface TourReport extends TourRun {
     readonly duplicates: number;
   };
   readonly moves: ReplayCounts['moves'];
-  /** How long all links were cut. */
-  readonly partitionSeconds: number;
+  readonly partition: Partition;
   readonly examples: readonly Pick<ExampleResult, 'name' | 'passed' | 'expectations' | 'table'>[];
   readonly historyCheck: RunResult;
 }

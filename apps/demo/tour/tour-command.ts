@@ -26,6 +26,12 @@ export function addTourCommand(cli: Command, invocation: Invocation): void {
       ),
   )
     .option('--no-servers', 'run in memory; default: only if Postgres and Kafka cannot be installed')
+    .addOption(
+      new Option('--full', 'replay 5,000 purchases and 6,000 edits, which can take minutes').implies({
+        retailLines: 5_000,
+        documentTransactions: 6_000,
+      }),
+    )
     .option(
       '--report <file>',
       'write the result to this file as JSON, and the history of the clients beside it',
@@ -37,13 +43,13 @@ export function addTourCommand(cli: Command, invocation: Invocation): void {
     )
     .addOption(
       new Option('--retail-lines <count>', 'number of purchases to replay')
-        .default(5_000)
+        .default(1_000)
         .argParser(readCount),
     )
     .option('--document <file>', 'editing trace of two authors to replay', documentFileDefault)
     .addOption(
-      new Option('--document-transactions <count>', 'number of transactions to replay from the editing trace')
-        .default(6_000)
+      new Option('--document-transactions <count>', 'number of edits to replay from the editing trace')
+        .default(1_000)
         .argParser(readCount),
     )
     .action((flags: TourFlags) =>

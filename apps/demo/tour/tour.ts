@@ -3,11 +3,11 @@ import { basename } from 'node:path';
 import type { DevRegions } from '@atoll/cli/dev/dev.js';
 import { awaitConvergence, NotConverged } from '@atoll/client/admin';
 import { openRecorder } from '../history/history-recorder.js';
-import { startLagProbe } from '../workload/lag-probe.js';
 import { createWorkload } from '../workload/workload.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
 import { readBefore, replayLines } from './replay-step.js';
 import { replayText } from './document-step.js';
+import { measureLag } from './lag-step.js';
 import { runExamplesStep } from './examples-step.js';
 import { historyPathOf, type TourReport, type TourRun, type UnconvergedReport } from './report.js';
 import type { TourInput } from './tour-input.js';
@@ -26,10 +26,12 @@ export interface TourOptions {
 }
 
 const convergeMillisMax = 60_000;
+/** A customer who moves waits for the end of the partition, which takes longer with more data. */
+const patienceMillis = 300_000;
 
 /**
- * The tour: replays real data in all regions while the links are cut, runs the examples, waits until all regions have everything,
- * and checks the final state against the recorded history of the clients.
+ * The tour: replays real data in all regions while the links are cut, measures the lag, runs the examples, and
+ * checks the final state against the recorded history of the clients.
  *
  * @returns whether all checks have passed
  */
@@ -45,7 +47,7 @@ export async function runTour({
   const historyPath = report === undefined ? undefined : historyPathOf(report);
   const recorder = await openRecorder(`tour-${run}`, historyPath);
   const { clients, stack } = regions;
-  const workload = createWorkload(recorder, clients);
+  const workload = createWorkload(recorder, clients, patienceMillis);
   const steps = timeSteps(output, { start: startSeconds });
   const converge = async (): Promise<void> => {
     await awaitConvergence(clients, convergeMillisMax);
@@ -67,20 +69,18 @@ export async function runTour({
   };
   try {
     const before = await readBefore(clients, input.lines);
-    const probe = await startLagProbe(clients, run);
     const retail = await steps.run('replay', () =>
-      replayLines({ workload, stack, input, output, recorder, probe }),
+      replayLines({ workload, stack, input, output, recorder, before }),
     );
-    const lagMillis = await probe.finish();
     const document = await steps.run('document', () => replayText({ workload, stack, input, output, run }));
+    const lag = await steps.run('lag', () => measureLag({ clients, stack, run, output, converge }));
     const examples = await steps.run('examples', () =>
       runExamplesStep({ workload, stack, run, output, converge }),
     );
-    await steps.run('converge', converge);
     const findings = await steps.run('check', () =>
-      checkTour({ clients, recorder, input, before, retail, document, examples, converge }),
+      checkTour({ clients, recorder, input, before, retail, document, examples, output, converge }),
     );
-    const found: TourReport = { ...findings, lagMillis, ...circumstances() };
+    const found: TourReport = { ...findings, lag, ...circumstances() };
     printReport(found, output);
     await saveReport(found);
     return found.passed;

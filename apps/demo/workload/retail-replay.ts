@@ -1,7 +1,9 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
+import { retryCall } from '@atoll/client/internal';
+import { valueKey } from '../history/check-run.js';
+import { entryField } from '../history/history-line.js';
 import { changeInBatch, type BatchedChange } from './batch.js';
-import type { Pace, Progress } from './progress.js';
 import type { RetailLine } from './retail-file.js';
 import {
   commandsOf,
@@ -29,9 +31,8 @@ export interface RetailReplay {
   readonly workload: Workload;
   readonly lines: readonly RetailLine[];
   readonly plan: RetailPlan;
-  /** Counted in commands. */
-  readonly progress: Progress;
-  readonly pace: Pace;
+  /** The counters before the replay, by `valueKey`. */
+  readonly before: ReadonlyMap<string, number>;
   readonly counts: ReplayCounts;
 }
 
@@ -49,18 +50,28 @@ export function startCounts(): ReplayCounts {
   };
 }
 
-/** Sends all lines except the raced ones, to all regions at once. */
-export async function replayRetail(replay: RetailReplay): Promise<void> {
-  const { plan } = replay;
-  const batchers = [...plan.batched].flatMap(([region, lines]) => {
-    const queue = [...lines];
+/**
+ * Sends a part of the lines of the customers who stay in one region, to all regions at once.
+ *
+ * @param from where the part begins, as a share of each region's lines
+ * @param until where it ends
+ */
+export async function replayBatched(replay: RetailReplay, from: number, until: number): Promise<void> {
+  const batchers = [...replay.plan.batched].flatMap(([region, lines]) => {
+    const queue = lines.slice(Math.floor(from * lines.length), Math.floor(until * lines.length));
     return Array.from({ length: batchersPerRegion }, () => sendBatches(replay, region, queue));
   });
-  const movingQueue = [...plan.moving];
-  const movers = Array.from({ length: movingAtOnce }, async () => {
-    for (let next = movingQueue.shift(); next; next = movingQueue.shift()) await followCustomer(replay, next);
-  });
-  await Promise.all([...batchers, ...movers]);
+  await Promise.all(batchers);
+}
+
+/** Sends the lines of the customers who move. A customer who moves during a network partition waits for its end. */
+export async function replayMoving(replay: RetailReplay): Promise<void> {
+  const queue = [...replay.plan.moving];
+  await Promise.all(
+    Array.from({ length: movingAtOnce }, async () => {
+      for (let next = queue.shift(); next; next = queue.shift()) await followCustomer(replay, next);
+    }),
+  );
 }
 
 function lineAt({ lines }: RetailReplay, index: number): RetailLine {
@@ -70,7 +81,7 @@ function lineAt({ lines }: RetailReplay, index: number): RetailLine {
 }
 
 async function sendBatches(replay: RetailReplay, region: string, queue: number[]): Promise<void> {
-  const { workload, progress, pace, counts } = replay;
+  const { workload, counts } = replay;
   const processes = Array.from({ length: 2 * linesPerBatch }, () => workload.nextProcess());
   while (queue.length > 0) {
     const commands = queue.splice(0, linesPerBatch).flatMap((index) => commandsOf(lineAt(replay, index)));
@@ -79,16 +90,14 @@ async function sendBatches(replay: RetailReplay, region: string, queue: number[]
       entity,
       operations: [operation],
     }));
-    await pace.take(wanted.length);
     await changeInBatch(workload, region, wanted);
     counts.commands += wanted.length;
-    progress.add(wanted.length);
   }
 }
 
 /** Sends the lines of a moving customer one after another, with one session token. */
 async function followCustomer(replay: RetailReplay, customer: MovingCustomer): Promise<void> {
-  const { workload, progress, pace, counts } = replay;
+  const { workload, counts } = replay;
   const client = startClient(workload, { session: true });
   const { cart, from, to, lines, linesBefore } = customer;
   counts.moves.customers += 1;
@@ -99,13 +108,11 @@ async function followCustomer(replay: RetailReplay, customer: MovingCustomer): P
       const read = await client.read(region, { type: 'cart', id: cart }, 'lines', (value) =>
         fieldOf(value, 'lines'),
       );
-      if (holdsAll(read, done)) counts.moves.readTheirWrites += 1;
+      if (holdsAll(read, done, replay)) counts.moves.readTheirWrites += 1;
     }
     for (const command of commandsOf(lineAt(replay, index))) {
-      await pace.take(1);
       await sendPlanned(replay, client, { region, other: region === from ? to : from, command, line: index });
       counts.commands += 1;
-      progress.add(1);
     }
   }
 }
@@ -115,10 +122,11 @@ function fieldOf(value: Json, field: string): Json {
 }
 
 /** True if the cart contains everything that the customer added so far. */
-function holdsAll(read: Json, done: readonly RetailLine[]): boolean {
+function holdsAll(read: Json, done: readonly RetailLine[], { before }: RetailReplay): boolean {
   const sums = new Map<string, number>();
-  for (const { stockCode, quantity } of done) {
-    if (quantity >= 0) sums.set(stockCode, (sums.get(stockCode) ?? 0) + quantity);
+  for (const { cart, stockCode, quantity } of done) {
+    const earlier = before.get(valueKey('cart', cart, entryField('lines', stockCode))) ?? 0;
+    if (quantity >= 0) sums.set(stockCode, (sums.get(stockCode) ?? earlier) + quantity);
   }
   const shown = (read ?? {}) as JsonObject;
   return [...sums].every(([sku, sum]) => shown[sku] === sum);
@@ -145,20 +153,17 @@ async function sendPlanned(
   counts.retried[retry] += 1;
   const token = client.token();
   const again = clientOf(workload, retry === 'again' ? region : other);
-  const answer = await again
-    .change(
-      entity,
-      { operations: [operation] },
-      { mutationId, ...(token === undefined ? {} : { session: token }) },
-    )
-    .catch(() => undefined);
-  if (answer !== undefined && end.kind === 'ok' && answer.dot === end.write.dot) counts.answeredAsBefore += 1;
+  const options = { mutationId, ...(token === undefined ? {} : { session: token }) };
+  const answer = await retryCall(() => again.change(entity, { operations: [operation] }, options), {
+    timeoutMillis: workload.patienceMillis,
+  });
+  if (end.kind === 'ok' && answer.dot === end.write.dot) counts.answeredAsBefore += 1;
 }
 
 /** Sends the raced lines to both regions at once, like a retry after a timeout. */
 export async function raceLines(replay: RetailReplay, regions: readonly [string, string]): Promise<void> {
-  const { plan, progress, counts } = replay;
-  const racers = 4;
+  const { plan, counts } = replay;
+  const racers = 12;
   const queue = plan.raced.flatMap((index) => commandsOf(lineAt(replay, index)));
   await Promise.all(
     Array.from({ length: racers }, async () => {
@@ -166,7 +171,6 @@ export async function raceLines(replay: RetailReplay, regions: readonly [string,
       for (let next = queue.shift(); next; next = queue.shift()) {
         await race(replay, process, regions, next);
         counts.commands += 1;
-        progress.add(1);
       }
     }),
   );

@@ -4,8 +4,7 @@ import type { RegionClient } from '@atoll/client/admin';
 import type { BatchChange, BatchOutcome, FieldOperation } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
 import { changeInBatch } from './batch.js';
-import { summarize } from './lag-probe.js';
-import { paceOf, trackProgress } from './progress.js';
+import { paceOf } from './pace.js';
 import { createWorkload, partOf } from './workload.js';
 
 const entity = { type: 'cart', id: '42' };
@@ -89,35 +88,11 @@ describe('a batch', () => {
   });
 });
 
-describe('progress', () => {
-  it('resolves waits for a share of the work', async () => {
-    const progress = trackProgress(10);
-    const details: string[] = [];
-    const half = progress.reached(0.5).then(() => details.push('half'));
-    const all = progress.reached(1).then(() => details.push('all'));
-    progress.add(5);
-    await half;
-    expect(details).toEqual(['half']);
-    progress.add(5);
-    await all;
-    expect(details).toEqual(['half', 'all']);
-    await progress.reached(0.1);
-  });
-});
-
 describe('a pace', () => {
   it('limits the rate', async () => {
     const pace = paceOf(1_000);
     const begun = performance.now();
     for (let taken = 0; taken < 300; taken += 20) await pace.take(20);
     expect(performance.now() - begun).toBeGreaterThan(150);
-  });
-});
-
-describe('a lag', () => {
-  it('is summarized by percentiles', () => {
-    const measured = Array.from({ length: 1_000 }, (_, index) => 1_000 - index);
-    expect(summarize(measured)).toEqual({ p50: 500, p99: 990, p999: 999, samples: 1_000 });
-    expect(summarize([5])).toEqual({ p50: 5, p99: 5, p999: 5, samples: 1 });
   });
 });
