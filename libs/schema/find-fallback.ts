@@ -92,13 +92,20 @@ function isRespelled({ sent, output }: ChangedPart): boolean {
 /**
  * The parts that need a check of their own. A check of each of 1,000 trimmed strings would take quadratic time, so all are replaced
  * with nonsense at once. A part has no fallback if its nonsense causes an issue, or makes its output disappear.
+ *
+ * But an outer fallback can replace a part because of the nonsense in its neighbour. Such parts are probed again in smaller groups.
  */
 function suspectsAmong(all: readonly ChangedPart[], parse: Parse, value: Json): readonly ChangedPart[] {
   if (all.length <= respelledPartsMax) return all;
+  /** The parts that accept another type. Only these can lie within an outer fallback. */
+  const lenient = new Set<ChangedPart>();
+  const alike = new Map<string, number>();
+  for (const part of all) alike.set(outputKey(part), (alike.get(outputKey(part)) ?? 0) + 1);
   function probe(
     parts: readonly ChangedPart[],
     nonsenseFor: (part: ChangedPart) => Json,
     splits: number,
+    hasDisappeared = false,
   ): readonly ChangedPart[] {
     if (parts.length === 0 || splits > splitsMax) return parts;
     const copy = parseJson(JSON.stringify(value)) as Json;
@@ -109,22 +116,58 @@ function suspectsAmong(all: readonly ChangedPart[], parse: Parse, value: Json): 
         nonsenseFor(part),
       );
     const { output, issuePaths = [] } = parse(copy);
-    if (output !== undefined) {
-      const isInOutput = partsOf([{ value: output }]);
-      const left = parts.filter((part) => isInOutput(part.path, part.output ?? null));
-      return [...new Map(left.map((part) => [placeOf(part.path) + canonicalText(part.sent), part])).values()];
-    }
     // A union reports one issue for a whole object, so neighbours go into different halves.
-    const left = withoutRejected(parts, issuePaths);
-    return [0, 1].flatMap((half) =>
-      probe(
-        left.filter((_part, at) => at % 2 === half),
-        nonsenseFor,
-        splits + 1,
-      ),
+    const probeHalves = (left: readonly ChangedPart[]) =>
+      [0, 1].flatMap((half) =>
+        probe(
+          left.filter((_part, at) => at % 2 === half),
+          nonsenseFor,
+          splits + 1,
+          output !== undefined,
+        ),
+      );
+    if (output === undefined) return probeHalves(withoutRejected(parts, issuePaths));
+    for (const part of parts) if (nonsenseFor(part) === otherType) lenient.add(part);
+    const isInOutput = outputsIn(output);
+    // A transform can move a part. But an equal output elsewhere may belong to another part.
+    const isKept = (part: ChangedPart): boolean =>
+      partAt(output, part.path) === part.output || (alike.get(outputKey(part)) === 1 && isInOutput(part));
+    const isSuspect = hasDisappeared ? isKept : isInOutput;
+    const suspects = new Map(
+      parts.filter(isSuspect).map((part) => [placeOf(part.path) + canonicalText(part.sent), part]),
     );
+    if (lenient.size === 0) return [...suspects.values()];
+    const unclear = withoutRejected(parts, replacedPaths(parts, all.filter(isKept)));
+    return [
+      ...suspects.values(),
+      ...probeHalves(unclear.filter((part) => lenient.has(part) && !isSuspect(part))),
+    ];
   }
-  return [...new Set([...probe(all, () => otherType, 0), ...probe(all, nonsenseOfSameType, 0)])];
+  // The output of a fallback also disappears if it differs each time.
+  const isRepeated = outputsIn(parse(value).output ?? null);
+  const varying = all.filter((part) => !isRepeated(part));
+  return [...new Set([...varying, ...probe(all, () => otherType, 0), ...probe(all, nonsenseOfSameType, 0)])];
+}
+
+function outputKey({ path, output = null }: ChangedPart): string {
+  return placeOf(path) + canonicalText(output);
+}
+
+/** Returns a test of whether a value has the output of a part, at any index of its arrays. */
+function outputsIn(value: Json): (part: ChangedPart) => boolean {
+  const hasPart = partsOf([{ value }]);
+  return ({ path, output = null }) => hasPart(path, output);
+}
+
+/** For each probed part, the outermost path that a fallback may have replaced, because it contains no kept part. */
+function replacedPaths(probed: readonly ChangedPart[], kept: readonly ChangedPart[]): readonly string[] {
+  const intact = new Set(kept.flatMap(pointersTo));
+  return probed.flatMap((part) => pointersTo(part).find((pointer) => !intact.has(pointer)) ?? []);
+}
+
+/** The pointers from the whole value down to a part. */
+function pointersTo({ path }: ChangedPart): readonly string[] {
+  return Array.from({ length: path.length + 1 }, (_, length) => pointerOf(path.slice(0, length)));
 }
 
 function nonsenseOfSameType({ sent, output }: ChangedPart): Json {
@@ -138,9 +181,7 @@ function withoutRejected(
   issuePaths: readonly string[],
 ): readonly ChangedPart[] {
   const causes = new Map(issuePaths.map((path): [string, ChangedPart[]] => [path, []]));
-  for (const part of parts)
-    for (let length = 0; length <= part.path.length; length += 1)
-      causes.get(pointerOf(part.path.slice(0, length)))?.push(part);
+  for (const part of parts) for (const pointer of pointersTo(part)) causes.get(pointer)?.push(part);
   const rejected = new Set([...causes.values()].filter(({ length }) => length === 1).flat());
   return parts.filter((part) => !rejected.has(part));
 }

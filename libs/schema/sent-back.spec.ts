@@ -31,6 +31,8 @@ const byName = Object.fromEntries(many.map((name) => [name, name]));
 const lenientPlan = lower.pipe(known).catch('free');
 const row = z.union([z.object({ a: lower, b: lower }), z.object({ a: plan })]);
 const rows = many.map((name) => ({ a: name, b: name }));
+const code = z.string().regex(/^\w+$/).catch('none');
+const lenientRow = z.object({ a: lower, b: lower, code }).catch({ a: '', b: '', code: '' });
 let ids = 0;
 const newId = () => (ids += 1);
 
@@ -56,6 +58,33 @@ describe('a fallback', () => {
     ['a late item', z.array(lenientPlan), [...many.map(() => 'PRO'), 'free+'], '/300'],
     ['a late variant', z.array(row), [...rows, { a: 'Free' }], '/300/a'],
     ['a late property', z.object({ plan }).catchall(lower), { ...byName, plan: 'Free' }, '/plan'],
+    [
+      'a varying one in a large value',
+      z.object({
+        many: z.array(lower),
+        share: z
+          .number()
+          .max(0.4)
+          .catch(() => 1 / (newId() + 2)),
+      }),
+      { many, share: 0.5 },
+      '/share',
+    ],
+    [
+      'one within a fallback of the value',
+      z
+        .object({ many: z.array(lower), code })
+        .nullable()
+        .catch(null),
+      { many: many.slice(0, 70), code: 'none!' },
+      '/code',
+    ],
+    [
+      'one within a fallback of its row',
+      z.array(lenientRow),
+      [...rows.slice(0, 40), { a: 'A', b: 'C', code: 'none!' }],
+      '/40/code',
+    ],
   ])('replaces nothing that was sent: %s', (_what, schema, value, path) => {
     expect(write(schema, value)).toBe(`/value${path}`);
     expect(write(schema, value, value)).toBe(`/value${path}`);
@@ -106,6 +135,9 @@ describe('a transform', () => {
     ['strings', z.array(lower), (at) => ` Name ${at}`],
     ['strings in zod 3', z3.array(z3.string().trim()) as never, (at) => ` ${at}`],
     ['strings with an unused fallback', z.array(lower.catch('')), (at) => ` Name ${at}`],
+    ['repeated strings with an unused fallback', z.array(lower.catch('')), (at) => ` Name ${at % 333}`],
+    ['sorted strings with an unused fallback', sorted(lower.catch('')), (at) => ` Name ${at}`],
+    ['rows with an unused fallback', z.array(lenientRow), (at) => ({ a: `A${at}`, b: 'B', code: 'c' })],
     ['repeated strings', z.array(lower), (at) => (at % 2 ? 'DE' : 'de')],
     ['sorted strings', sorted(lower), (at) => `Name ${at % 900}`],
     ['addresses', z.array(z.email().toLowerCase()), (at) => `Ann${at}@example.com`],

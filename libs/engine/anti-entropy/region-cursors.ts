@@ -167,8 +167,10 @@ export class RegionCursors {
     }
     try {
       await this.readCommitted();
+      this.context.jobs.succeeded('cursor refresh');
     } catch (error) {
       if (!isStorageError(error)) throw error;
+      this.context.jobs.failed('cursor refresh', error);
     }
   }
 

@@ -2,13 +2,16 @@ import { afterEach, expect, it, vi } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { counter, defineAtoll, entity } from '@atoll/schema';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
 import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { sleep } from '../ports/clock.js';
 
-const { entityTypes: types } = defineAtoll({ entities: { note: entity({ fields: { count: counter() } }) } });
+const counted = entity({ fields: { count: counter() } });
+const { entityTypes: types } = defineAtoll({ entities: { note: counted, other: counted } });
 const regions = ['us', 'eu'];
 const wait = { maxWaitMillis: 60_000 };
 const operations = [{ field: 'count', op: 'increment', by: 1 }];
@@ -16,13 +19,13 @@ const operations = [{ field: 'count', op: 'increment', by: 1 }];
 afterEach(() => void vi.restoreAllMocks());
 
 /** @returns the period of the writes */
-async function write(world: MemoryWorld, ids: readonly string[], writers = regions) {
+async function write(world: MemoryWorld, ids: readonly string[], writers = regions, type = 'note') {
   await world.clock.advance(10);
   const sinceMillis = world.clock.wallMillis();
   const writes = ids.map((id, at) =>
     world
       .region(writers[at % writers.length]!)
-      .commands.handle({ entity: { type: 'note', id }, kind: 'update', operations, caller: 'shop' }, wait),
+      .commands.handle({ entity: { type, id }, kind: 'update', operations, caller: 'shop' }, wait),
   );
   await world.run(Promise.all(writes));
   await world.converged();
@@ -84,6 +87,41 @@ it.each(['a', 'b', 'c'])('reports the entity %s if its only event is missing', a
   await write(world, ['later'], ['us']);
   removeEvents(world.databases.get('us')!.shard(0), { type: 'note', id }, () => true);
   expect(await listChanged(world, period)).toContain(`${id}: entity_damaged`);
+});
+
+it.each([
+  { type: 'note', id: 'x' },
+  { type: 'other', id: 'b' },
+])('reports an entity whose event is stored under %j', async (wrong) => {
+  const world = await MemoryWorld.started({ regions, types, shards: 1 });
+  const period = await write(world, ['a', 'b', 'c'], ['us']);
+  Object.assign(world.databases.get('us')!.shard(0).histories.get('note/b')![0]!, { entity: wrong });
+  expect(await listChanged(world, period)).toEqual(['a', 'b: entity_damaged', 'c']);
+});
+
+it.each([
+  ['altered', []],
+  ['missing', ['b']],
+])('reports a first event that is %s, before a compacted event of another type', async (how, others) => {
+  const world = await MemoryWorld.started({ regions, types, shards: 1 });
+  const period = await write(world, ['a', ...others], ['us']);
+  await write(world, others, ['us']);
+  await write(world, ['x'], ['us'], 'other');
+  const database = world.databases.get('us')!;
+  await compactAppliedEvents(new MemoryEventLog(database), 'other');
+  if (how === 'missing') removeEvents(database.shard(0), { type: 'note', id: 'a' }, () => true);
+  else Object.assign(database.shard(0).histories.get('note/a')![0]!, { hash: '' });
+  expect(await listChanged(world, period)).toEqual(['a: entity_damaged', ...others]);
+});
+
+it('needs no scan if only events before the period are compacted', async () => {
+  const world = await MemoryWorld.started({ regions, types, shards: 1 });
+  await write(world, ['x', 'y'], regions, 'other');
+  await compactAppliedEvents(new MemoryEventLog(world.databases.get('us')!), 'other');
+  const period = await write(world, ['a']);
+  const scans = vi.spyOn(MemoryEntityStore.prototype, 'listStates');
+  expect(await listChanged(world, period)).toEqual(['a']);
+  expect(scans).not.toHaveBeenCalled();
 });
 
 it('reports an entity whose row is missing', async () => {

@@ -2,8 +2,8 @@
  * An undo needs the entities of a type that were changed in a period. Reading all entities finds them, but takes hours
  * for a large type. The events of a period are one part of each stream, so a short period is cheaper to read.
  *
- * The log can replace the scan only if it has every event of the period. The entity of a compacted or missing event is
- * unknown, and the user must learn that it cannot be undone. Both ways give ids in the same order, so each page can
+ * The log can replace the scan only if it has every event of the period. The entity of a compacted, missing or altered
+ * event is unknown, and the user must learn that it cannot be undone. Both ways give ids in the same order, so each page can
  * choose its way, in any region.
  */
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
@@ -49,7 +49,7 @@ export async function findChangedIds(
   return ids;
 }
 
-/** @returns `undefined` if the period has too many events, compaction of the type has reached it, or the search was stopped */
+/** @returns `undefined` if the period has too many events, compaction may hide one of them, or the search was stopped */
 async function partsOfPeriod(
   { log, limits }: RegionContext,
   { start, end }: PeriodCuts,
@@ -66,9 +66,16 @@ async function partsOfPeriod(
       if (last === stored) continue;
       // This is read after the edge, so it covers a compaction at the same time. A later one leaves a gap in the part.
       const compacted = await log.compaction.lastCompacted(shard);
-      if (compacted.some((one) => one.type === type && one.untilMillis > start.millis)) return undefined;
-      // Compacted events at the edge are therefore older than the period, or of other types.
-      const from = Math.min(next, Math.max(last, seqOf(lastCompactedVector(compacted), actor)) + 1);
+      const inPeriod = compacted.filter((one) => one.untilMillis > start.millis);
+      if (inPeriod.some((one) => one.type === type)) return undefined;
+      const lastCompacted = seqOf(lastCompactedVector(compacted), actor);
+      const from = Math.min(next, Math.max(last, lastCompacted) + 1);
+      // The events that this skips must be older than the period. Otherwise a damaged one would pass for compacted.
+      if (from > last + 1) {
+        if (lastCompacted >= next || inPeriod.some(({ dot }) => dot.actor === actor)) return undefined;
+        const [row] = await log.events.eventRows({ shard, actor, from: last + 1, limit: 1, bytesMax: 1 });
+        if (row && row.dot.seq < from) return undefined;
+      }
       const to = (await end.edge(shard, actor, stored)).next - 1;
       events += Math.max(0, to - from + 1);
       if (events > limits.periodEventsMax) return undefined;

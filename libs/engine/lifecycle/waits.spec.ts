@@ -190,8 +190,13 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
  * us has a gap in the stream of the lost eu, and fetches a backlog of ap at one event per second.
  *
  * @param closesAfter the gap closes after so many events of ap, as if it had to wait for its turn
+ * @param delayMillis gives the duration of each fetch
  */
-async function withGapAndBacklog(backlog: number, closesAfter: number): Promise<MemoryWorld> {
+async function withGapAndBacklog(
+  backlog: number,
+  closesAfter: number,
+  delayMillis = () => 1_000,
+): Promise<MemoryWorld> {
   const world: MemoryWorld = await MemoryWorld.started({
     regions: ['us', 'eu', 'ap'],
     shards: 1,
@@ -202,7 +207,7 @@ async function withGapAndBacklog(backlog: number, closesAfter: number): Promise<
       ports.peers.fetch = async (to, range) => {
         if (range.actor === 'eu~1' && world.storedOf('us', 'ap', 'likes', 'a') < closesAfter)
           throw new PeerUnavailable('no response');
-        await sleep(ports.clock, 1_000);
+        await sleep(ports.clock, delayMillis());
         return fetch(to, range);
       };
       return ports;
@@ -236,6 +241,20 @@ it.for([
     await removal.begin(world, ['us', 'ap']);
     await keepWritingInAp(world, later, 2_000);
     await untilEnded(world, 'us');
+    expect(endIn(world, 'us')).toBe(2);
+  },
+);
+
+it.for([removal, join])(
+  'the $subject gives up nothing while the backlog of an outage during it arrives',
+  async ({ begin }) => {
+    const outages = [5_500];
+    const world = await withGapAndBacklog(0, 20, () => outages.pop() ?? 1_000);
+    await begin(world, ['us', 'ap']);
+    await world.clock.advance(2_500);
+    await keepWritingInAp(world, 20, 100);
+    await untilEnded(world, 'us');
+    expect(await problemsIn(world, 'us')).not.toMatch('gave up');
     expect(endIn(world, 'us')).toBe(2);
   },
 );

@@ -42,6 +42,8 @@ const backlogPauseMillisMax = 10_000;
 const lagStepMillis = 1_000;
 /** An operator who repeats a command within this time continues the same join or removal. */
 const attemptPauseMillisMax = 600_000;
+/** The number of outages that can prolong one join or removal. A link can deliver in bursts for ever. */
+const outagesMax = 10;
 const progressLogMillis = 30_000;
 
 /**
@@ -54,6 +56,7 @@ const progressLogMillis = 30_000;
  *
  * But a region can lag for ever, or its clock can be behind. So a late event is progress only if it is older than the
  * join or removal, or if the lag of its stream is lower than ever since then. Both can happen only a finite number of times.
+ * An outage during the operation causes a new backlog, so both rules begin again at its end.
  */
 export class Waits {
   private readonly entries = new Map<string, Entry>();
@@ -62,10 +65,13 @@ export class Waits {
   private backlogMillis = -Infinity;
   /** The time of the last wait of each subject (monotonic clock). */
   private readonly notedMillis = new Map<string, number>();
-  /** The time at which the latest join or removal began to wait (wall clock). */
+  /** The time at which the latest join or removal began to wait, or an outage during it ended (wall clock). */
   private beganMillis = Infinity;
   /** The lowest lag of each stream among its late events that were created after `beganMillis`. */
   private readonly lowestLagMillis = new Map<string, number>();
+  /** The last event of each database: when it arrived (wall clock), and how late. */
+  private readonly lastArrivals = new Map<Actor, { readonly atMillis: number; readonly lagMillis: number }>();
+  private outagesLeft = 0;
   private receivedEvents = 0;
   private progressLoggedMillis = -Infinity;
 
@@ -96,12 +102,28 @@ export class Waits {
   /** Notes how late an event has arrived, and returns whether it is progress of a backlog. */
   private noteLag({ shard, dot, time }: Event, nowMillis: number): boolean {
     const lagMillis = nowMillis - time.wallMillis;
+    this.noteArrival(dot.actor, nowMillis, lagMillis);
     if (lagMillis < backlogAgeMillisMin) return false;
     if (time.wallMillis <= this.beganMillis) return true;
     const key = streamKey(shard, dot.actor);
     if (lagMillis > getOrPut(this.lowestLagMillis, key, () => lagMillis) - lagStepMillis) return false;
     this.lowestLagMillis.set(key, lagMillis);
     return true;
+  }
+
+  /** An outage has ended if a database was silent, and its lag has grown meanwhile. An idle database keeps its lag. */
+  private noteArrival(actor: Actor, atMillis: number, lagMillis: number): void {
+    const last = this.lastArrivals.get(actor) ?? { atMillis: -Infinity, lagMillis: 0 };
+    this.lastArrivals.set(actor, { atMillis, lagMillis });
+    const outageMillis = Math.min(atMillis - last.atMillis, lagMillis - last.lagMillis);
+    if (outageMillis < backlogAgeMillisMin || this.outagesLeft === 0) return;
+    this.outagesLeft -= 1;
+    this.beginBacklog();
+  }
+
+  private beginBacklog(): void {
+    this.beganMillis = this.context.clock.wallMillis();
+    this.lowestLagMillis.clear();
   }
 
   /** Whether the process has stored events of a backlog in the last `millis`. */
@@ -120,8 +142,8 @@ export class Waits {
     if (!wait) return void this.entries.delete(key);
     const now = this.context.clock.monotonicMillis();
     if (now - (this.notedMillis.get(subject) ?? -Infinity) > attemptPauseMillisMax) {
-      this.beganMillis = this.context.clock.wallMillis();
-      this.lowestLagMillis.clear();
+      this.outagesLeft = outagesMax;
+      this.beginBacklog();
     }
     this.notedMillis.set(subject, now);
     const known = this.entries.get(key);

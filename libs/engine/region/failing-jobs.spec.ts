@@ -96,6 +96,24 @@ it.each([
   expect(failing()).toEqual([]);
 });
 
+it('reports a change feed that cannot read, beside one that can', async () => {
+  let isSlow = false;
+  const { world, write, failing } = await start((call) => isSlow && call === 'events.eventRows');
+  await write('item');
+  await world.clock.advance(12_000);
+  await world.restart('us');
+  isSlow = true;
+  const { feeds } = world.region('us');
+  const ids = new Set<string>();
+  feeds.follow({ after: 'beginning' }, async (change) => void ids.add(change.entity.id));
+  feeds.follow({}, async () => {});
+  await world.clock.advance(lastingMillis);
+  expect(failing()).toContain("the job 'change feed' keeps failing: statement timeout");
+  isSlow = false;
+  await world.clock.advance(6_000);
+  expect([[...ids], failing()]).toEqual([['a'], []]);
+});
+
 it('reports a scan of bounded counters that times out', async () => {
   const { world, failing } = await start((call, [type]) => call.startsWith('entities.') && type === 'item');
   await world.clock.advance(lastingMillis);

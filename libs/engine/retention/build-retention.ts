@@ -46,6 +46,12 @@ export function buildRetention(
       erasures,
       restartRecords,
     }),
-    expiry: new Expiry(context, { ownedShards, staleness, ownCommands, watermarks }),
+    expiry: new Expiry(context, {
+      ownedShards,
+      staleness,
+      ownCommands,
+      watermarks,
+      faulty: entityLog.faulty,
+    }),
   };
 }

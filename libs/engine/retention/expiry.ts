@@ -7,18 +7,20 @@
  */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { writtenVersion } from '@atoll/core/entity/entity-state.js';
+import { decodeEntity, writtenVersion } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { expiryNote } from '@atoll/core/events/event.js';
+import { entityKey, expiryNote } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
+import type { FaultyEntities } from '../entity-log/faulty-entities.js';
+import { damaged } from '../entity-log/read-failures.js';
+import { decodeIfIntact } from '../entity-log/stored-rows.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { ListedRow } from '../ports/entity-row.js';
 import { Interval } from '../runtime/interval.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { Watermarks } from './watermarks.js';
 
 export interface ExpiryParts {
@@ -26,6 +28,7 @@ export interface ExpiryParts {
   readonly staleness: Pick<Staleness, 'age' | 'sinceOf'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly watermarks: Watermarks;
+  readonly faulty: Pick<FaultyEntities, 'report'>;
 }
 
 /** One pass over the entities of a type. After a failure, the next round continues it. */
@@ -167,9 +170,14 @@ export class Expiry {
     const { entity, shard } = row;
     // The list has the entities of all shards, also of those that are not part of this scan.
     if (!old) return true;
+    const state = decodeIfIntact(row.state, (json) => decodeEntity(json));
+    if (!state) {
+      this.parts.faulty.report(row, damaged(entity, 'its state cannot be decoded'));
+      return true;
+    }
     try {
       // Events of Atoll's own bookkeeping, such as a transfer of escrow, do not keep an entity alive.
-      const written = writtenVersion(decodeStoredState(entity, row.state));
+      const written = writtenVersion(state);
       if (!covers(old, written)) return true;
       const regions = this.freshRegions(shard);
       if (!regions) return false;
@@ -188,8 +196,10 @@ export class Expiry {
       return true;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      // A permanent error ends the attempt. For example, `ifMatch` fails if a client has just written the entity.
-      return !error.retryable;
+      if (error.retryable) return false;
+      // `ifMatch` fails if a client has just written the entity.
+      if (error.code !== 'precondition_failed') this.context.jobs.failed('TTL', error, entityKey(entity));
+      return true;
     }
   }
 

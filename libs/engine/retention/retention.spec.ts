@@ -103,6 +103,39 @@ describe('retention', () => {
     expect((await valueIn(world, 'us'))?.count).toBeUndefined();
   });
 
+  it('is at most one watermark ahead, although each restart changes the wall clock', async () => {
+    const world = await start({ regions: ['us'] });
+    const count = () => world.databases.get('us')!.shard(0).watermarks.length;
+    await world.clock.until(() => count() === 1, 'the first watermark is stored');
+    const beganMillis = world.clock.monotonicMillis();
+    for (let restart = 1; restart <= 12; restart += 1) {
+      world.setSkew('us', (restart % 2) * 1_000);
+      await world.restart('us');
+      await world.clock.advance(260);
+    }
+    const intervals = (world.clock.monotonicMillis() - beganMillis) / 500;
+    expect(count() - 1).toBeLessThanOrEqual(intervals + 1);
+  });
+
+  it('reports an entity that cannot expire because its state is damaged, until its repair', async () => {
+    const releases = new Map([['us', types]]);
+    const world = await start({ regions: ['us'], releases });
+    await write(world, 'us', increment);
+    // Compaction passes the entity, and does not read it again.
+    await world.clock.advance(historyMillis);
+    const { entities } = world.databases.get('us')!;
+    const row = entities.get('note/a')!;
+    entities.set('note/a', { ...row, state: '{' });
+    const expiring = entityOf({ fields, historyDays: 7, expires: true });
+    releases.set('us', defineAtoll({ entities: { note: expiring } }).entityTypes);
+    await world.restart('us');
+    await world.clock.advance(historyMillis);
+    expect(await problemsOf(world, 'us')).toMatch('note/a is damaged: its state cannot be decoded');
+    entities.set('note/a', row);
+    await world.clock.advance(historyMillis);
+    expect([await valueIn(world, 'us'), await problemsOf(world, 'us')]).toEqual([undefined, '']);
+  });
+
   it('compacts an event in time, although the numbers of an old watermark were raised', async () => {
     const world = await start();
     await world.clock.advance(historyMillis);

@@ -44,6 +44,11 @@ export function ownerOf({ shard, fence }: ShardState): OwnedShard {
 export class Watermarks {
   /** The time at which this process last added a watermark to each shard (monotonic clock). */
   private readonly addedMillis = new Map<number, number>();
+  /** The newest watermark of each shard, and the time at which this process first read it (monotonic clock). */
+  private readonly firstRead = new Map<
+    number,
+    { readonly createdMillis: number; readonly atMillis: number }
+  >();
 
   constructor(
     private readonly context: RegionContext,
@@ -61,11 +66,15 @@ export class Watermarks {
     const [newest] = await log.retention.watermarks(state.shard, [0]);
     const createdMillis = clock.wallMillis();
     const nowMillis = clock.monotonicMillis();
+    // A watermark of a clock that was ahead must not stop the following ones. But it may have come one interval early, so
+    // the next waits for two. Otherwise each move between two processes with different clocks would gain an interval.
+    const isOverdue =
+      newest && nowMillis - this.firstReadMillis(state.shard, newest) >= 2 * timing.watermarkMillis;
     // Otherwise each jump of the wall clock would count as an interval, and data would be deleted early.
     if (nowMillis - (this.addedMillis.get(state.shard) ?? -Infinity) < timing.watermarkMillis)
       return undefined;
-    // A watermark of a clock that was ahead must not stop the following ones.
-    if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
+    if (newest && createdMillis - newest.createdMillis < timing.watermarkMillis && !isOverdue)
+      return undefined;
     if (!covers(this.peerTracker.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
     // The new watermark must have all events that are concurrent with the newest. After a start of Postgres in any
     // region, such an event may have been lost there and still arrive from Kafka, until that region writes again.
@@ -97,6 +106,14 @@ export class Watermarks {
    */
   earlierTarget(shard: number, days: number): Promise<CompactionTarget | undefined> {
     return this.pair(shard, this.watermarksIn(days) + 1);
+  }
+
+  private firstReadMillis(shard: number, { createdMillis }: Watermark): number {
+    const known = this.firstRead.get(shard);
+    if (known?.createdMillis === createdMillis) return known.atMillis;
+    const atMillis = this.context.clock.monotonicMillis();
+    this.firstRead.set(shard, { createdMillis, atMillis });
+    return atMillis;
   }
 
   private async pair(shard: number, age: number): Promise<CompactionTarget | undefined> {

@@ -169,6 +169,16 @@ describe('the background verification', () => {
     expect((await nextRun(world)).differences).toEqual({ ...none, log: 1 });
   });
 
+  it.each([true, false])('warns if compaction has passed unchecked events: %s', async (isUnchecked) => {
+    const { world } = await worldWith(['a'], inBackground);
+    if (!isUnchecked) await nextRun(world);
+    await compact(world);
+    await write(world, ['b']);
+    await nextRun(world);
+    const { messages } = world.telemetry.get('us')!;
+    expect(messages.has('events were compacted before their verification')).toBe(isUnchecked);
+  });
+
   it('of a bootstrapped database continues after the events that its source has checked', async () => {
     const timing = new Map(['us', 'eu', 'ap'].map((region) => [region, { verifyMillis: 2_000 }]));
     const { world } = await worldWith(['a', 'a'], { timing, hasGuards: true });

@@ -1,4 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import { emptyVector, seqOf } from '@atoll/core/clocks/version-vector.js';
 import { count, flag, object, optional, text, type TypeOf } from '@atoll/core/encoding/codec.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
@@ -174,6 +175,7 @@ export class BackgroundVerification implements Runnable {
     if (run.isComplete && state.previous?.isComplete !== false)
       telemetry.gauge('verification_progress_timestamp_seconds', nowMillis / 1_000);
     const hasPassedEvents = run.position ? run.position.kind === 'entities' : !isFull;
+    if (hasPassedEvents && active.run.position?.kind !== 'entities') await this.warnIfOvertaken(state);
     const checked = hasPassedEvents ? upTo : state.checked;
     if (run.position)
       return {
@@ -185,6 +187,19 @@ export class BackgroundVerification implements Runnable {
     const seconds = Math.round((nowMillis - beganMillis) / 1_000);
     telemetry.log('info', 'the background verification has ended', { entities: run.entities, seconds });
     return { actor: state.actor, checked, previous: { endedMillis: nowMillis, isComplete: run.isComplete } };
+  }
+
+  /**
+   * Compaction does not record which events it deletes. Below the last of them, only a replay of each entity reveals a
+   * lost event. Compacted events are at least a week old, so an earlier run has usually checked them.
+   */
+  private async warnIfOvertaken({ checked }: BackgroundState): Promise<void> {
+    const { log, telemetry } = this.context;
+    const compacted = await log.compaction.lastCompacted();
+    if (compacted.some(({ shard, dot }) => dot.seq > seqOf(checked[shard] ?? emptyVector, dot.actor)))
+      telemetry.log('warn', 'events were compacted before their verification', {
+        remedy: 'run atoll verify --deep, which also finds a lost event between compacted ones',
+      });
   }
 
   /**

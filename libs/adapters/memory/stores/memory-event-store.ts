@@ -1,6 +1,7 @@
 import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
   type ArrivalPage,
@@ -59,7 +60,11 @@ export class MemoryEventStore implements EventStore {
     const ids = part.flatMap(({ entity }) =>
       entity.type === type && compareUtf8(entity.id, after) > 0 ? entity.id : [],
     );
-    return { ids: [...new Set(ids)].sort(compareUtf8).slice(0, limit), events: part.length };
+    const confirmed = part.filter(({ entity, bytes }) => {
+      const inBytes = decodeStoredEvent(new TextDecoder().decode(bytes))?.entity;
+      return inBytes?.type === entity.type && inBytes.id === entity.id;
+    });
+    return { ids: [...new Set(ids)].sort(compareUtf8).slice(0, limit), events: confirmed.length };
   }
 
   async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {

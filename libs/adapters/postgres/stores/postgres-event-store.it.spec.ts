@@ -1,5 +1,5 @@
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { cart } from '@atoll/test/contracts/event-log/fixtures.js';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { cart, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { countReads, disableAutovacuum, withLog } from '@atoll/test/integration/count-reads.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 
@@ -16,9 +16,10 @@ describe.each([
     database = await ScratchDatabase.create();
     await withLog(database, async () => {});
     await disableAutovacuum(database);
+    const body = `'{"type":"cart","id":"hot","kind":"update"}'`;
     const fill = (from: number, to: number): string => `
       insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, body, proof)
-      select at, at, 0, actor.id, 'cart', 'hot', '', '{}', '' from generate_series(${from}, ${to}) as at
+      select at, at, 0, actor.id, 'cart', 'hot', sha256(${body}), ${body}, '' from generate_series(${from}, ${to}) as at
       join atoll.actor on name = case at % 2 when 0 then 'us~a' else 'ap~a' end;
       insert into atoll.entity (shard, type, id, state) select 0, 'cart', at, '{}' from generate_series(${from}, ${to}) as at;`;
     const analyze = 'analyze atoll.event, atoll.entity, atoll.actor;';
@@ -55,5 +56,25 @@ describe.each([
       expect(await entities.listStates('cart', '5', 10)).toHaveLength(10);
     });
     expect(rows).toBeLessThan(30);
+  });
+});
+
+test('an undo counts no event whose entity columns are damaged', async () => {
+  const database = await ScratchDatabase.create();
+  onTestFinished(() => database.drop());
+  // An event whose id needs an escape sequence is stored whole.
+  const events = ['a', 'ü"\\', 'b', 'c"'].map((id, at) =>
+    storedEvent({ dot: { actor: 'us~b', seq: at + 1 }, entity: cart(id) }),
+  );
+  await withLog(database, async (log) => {
+    await (await Writer.of(log)).write({ events });
+    const part = { shard: 0, actor: 'us~b', from: 1, to: 4 };
+    const count = async () =>
+      (await log.events.changedIds(part, { type: 'cart', after: undefined, limit: 9 })).events;
+    expect(await count()).toBe(4);
+    await database.sql.query(`update atoll.event set entity_id = 'x' where seq <= 2`);
+    expect(await count()).toBe(2);
+    await database.sql.query(`update atoll.event set entity_type = 'x'`);
+    expect(await count()).toBe(0);
   });
 });

@@ -168,16 +168,26 @@ const readEntityHistory: Statement = {
   binaryColumns: [...eventBinaryColumns, false, false, false],
 };
 
-/** The row without an id has the number of events. The part is read first, so no condition on an entity chooses the index. */
+/** Bounds the time that one statement spends on hashes. */
+const hashedBytesMax = 64 * 1024 * 1024;
+
+/**
+ * The row without an id has the number of events. The part is read first, so no condition on an entity chooses the index.
+ * The hash covers the entity columns as a part of the head. An event that is stored whole has its entity in its body.
+ */
 const readChangedIds: Statement = {
   name: 'atoll_changed_ids',
   text: `
     with part as materialized (
-      select entity_type, entity_id from atoll.event
+      select seq, prev, entity_type, entity_id, body, hash from atoll.event
       where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2)
         and seq between $3::int8 and $4::int8
     )
     select null as id, count(*) from part
+    where (select sum(octet_length(body)) from part) <= ${hashedBytesMax} and case
+      when prev is not null then sha256(atoll.event_head($1::int2, $2, seq, prev, entity_type, entity_id) || body) = hash
+      else position(convert_to(format('"type":%s,"id":%s,', to_json(entity_type), to_json(entity_id)), 'UTF8') in body) > 0
+    end
     union all
     (select distinct entity_id, 0 from part where entity_type = $5 and entity_id > $6 order by entity_id limit $7::int8)
     order by id nulls first`,

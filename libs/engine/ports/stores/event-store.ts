@@ -78,7 +78,10 @@ export interface IdPage {
 
 export interface ChangedIds {
   readonly ids: readonly string[];
-  /** The number of stored events in the part of the stream, of any entity. It reveals a gap. */
+  /**
+   * The number of events in the part of the stream, of any entity, whose bytes confirm the entity of their row. It reveals
+   * a gap or a damaged column. It is 0 if the part has too many bytes to check.
+   */
   readonly events: number;
 }
 
