@@ -42,8 +42,6 @@ export function ownerOf({ shard, fence }: ShardState): OwnedShard {
  * Every shard has watermarks, also if no type has `historyDays`.
  */
 export class Watermarks {
-  /** The time at which this process last added a watermark to each shard (monotonic clock). */
-  private readonly addedMillis = new Map<number, number>();
   /** The newest watermark of each shard, and the time at which this process first read it (monotonic clock). */
   private readonly firstRead = new Map<
     number,
@@ -70,9 +68,6 @@ export class Watermarks {
     // the next waits for two. Otherwise each move between two processes with different clocks would gain an interval.
     const isOverdue =
       newest && nowMillis - this.firstReadMillis(state.shard, newest) >= 2 * timing.watermarkMillis;
-    // Otherwise each jump of the wall clock would count as an interval, and data would be deleted early.
-    if (nowMillis - (this.addedMillis.get(state.shard) ?? -Infinity) < timing.watermarkMillis)
-      return undefined;
     if (newest && createdMillis - newest.createdMillis < timing.watermarkMillis && !isOverdue)
       return undefined;
     if (!covers(this.peerTracker.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
@@ -86,7 +81,6 @@ export class Watermarks {
       { cursors: storedVector(state), createdMillis },
       this.watermarksIn(historyDaysMax) + 1,
     );
-    this.addedMillis.set(state.shard, nowMillis);
     return undefined;
   }
 
