@@ -4,7 +4,7 @@ import { exitCodes } from './terminal/exit.js';
 
 const intro = `# Command line
 
-\`atoll\` runs regions on your machine, reads and changes data, and operates deployed regions. In a project that has [installed](../../README.md#install) \`@atoll/cli\`, start it with \`npx --no -- atoll\`. Keep the \`--no\`: without it, an unrelated package of that name could be downloaded. In this repository, use \`node bin/atoll.js\`.
+\`atoll\` runs regions on your machine, reads and changes data, and operates deployed regions. In a project that has [installed](../../README.md#install) \`@atoll/cli\`, start it with \`pnpm exec atoll\` or \`npx --no -- atoll\`. Keep the \`--no\`: without it, an unrelated package of that name could be downloaded. In this repository, use \`node bin/atoll.js\`. Hints spell a command as you started the CLI, except in JSON results.
 
 ## Which regions
 

@@ -4,6 +4,7 @@ import { portBaseDefault as portBaseOfDevstack } from '@atoll/devstack/ports.js'
 import { portBaseDefault } from './commands/running-stack.js';
 import { buildCli } from './cli.js';
 import { renderCliReference } from './cli-reference.js';
+import { commandNames } from './terminal/spelling.js';
 
 const printed = { out: '', err: '' };
 const cli = buildCli({
@@ -16,6 +17,10 @@ describe('the atoll CLI', () => {
   it('is described command by command in docs/reference/cli.md', async () => {
     const path = fileURLToPath(new URL('../../docs/reference/cli.md', import.meta.url));
     await expect(renderCliReference(cli)).toMatchFileSnapshot(path);
+  });
+
+  it('recognises each of its commands in a hint', () => {
+    expect(commandNames).toEqual(cli.commands.map((command) => command.name()));
   });
 
   it('looks for a development stack where the package devstack starts it', () => {

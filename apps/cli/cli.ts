@@ -22,12 +22,13 @@ import { addInitCommand } from './init/init-command.js';
 import { addSchemaCommand } from './schema/schema-command.js';
 import { exitCodeOf, usage } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
+import { spellCommands, type Spelling } from './terminal/spelling.js';
 import { addTransferCommands } from './transfer/transfer-commands.js';
 import { addVerifyCommand } from './verify/verify-command.js';
 
 /** The options that an extension of this CLI can change. */
 export interface CliOptions {
-  /** How users start the CLI. For usage lines and hints. Default: `npx --no -- atoll`. */
+  /** How users start the CLI. For usage lines and hints. By default, `runCli` detects it. */
   readonly name?: string;
   /** Path of the schema for `dev` and `doctor` without `--config`. Default: atoll.config.ts in the working directory. */
   readonly defaultSchema?: string;
@@ -46,23 +47,24 @@ export interface CliContext {
 /** All commands of `atoll`. For usage errors, `parseAsync` throws commander's own error after printing it. */
 export function buildCli(context: CliContext, options: CliOptions = {}): Command {
   const { streams, signalExitCode, onExit } = context;
-  const { name: cliName = 'npx --no -- atoll', defaultSchema, addCommands } = options;
+  const { name: cliName = 'atoll', defaultSchema, addCommands } = options;
   const cli = new Command(cliName)
     .description('Start Atoll regions on this machine, and operate deployed ones')
     .addOption(new Option('--output <form>', 'form of the output').choices(['text', 'json']).default('text'))
     .configureHelp({ showGlobalOptions: true })
-    .configureOutput({ writeOut: streams.out, writeErr: streams.err })
+    .configureOutput({ writeOut: (text) => streams.out(spellCommands(text, { cliName })), writeErr: (text) => streams.err(spellCommands(text, { cliName })) })
     .exitOverride();
   const invocation: Invocation = {
-    cliName,
     async run(work) {
-      const output = createOutput(cli.opts<{ output: OutputForm }>().output, streams);
+      const inputs = [process.cwd(), ...cli.args.flatMap((argument) => argument.split('='))];
+      const spelling = { cliName, inputs };
+      const output = createOutput(cli.opts<{ output: OutputForm }>().output, streams, spelling);
       try {
         rejectEmptyValues(cli);
         onExit(await work(output));
       } catch (error) {
         const signalled = signalExitCode();
-        if (signalled === undefined) reportError(error, output.form, streams);
+        if (signalled === undefined) reportError(error, output.form, streams, spelling);
         onExit(signalled ?? exitCodeOf(error));
       }
     },
@@ -106,8 +108,9 @@ function rejectEmptyValues(command: Command): void {
   command.commands.forEach(rejectEmptyValues);
 }
 
-function reportError(error: unknown, form: OutputForm, streams: Streams): void {
-  const { name, message, stack } = error instanceof Error ? error : new Error(String(error));
+function reportError(error: unknown, form: OutputForm, streams: Streams, spelling: Spelling): void {
+  const { name, message: text, stack } = error instanceof Error ? error : new Error(String(error));
+  const message = spellCommands(text, spelling);
   const code =
     typeof error === 'object' && error !== null && 'code' in error ? String(error.code) : undefined;
   // The messages of Atoll's own error classes are written for users. Any other error is a bug: its stack is needed.

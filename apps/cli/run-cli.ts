@@ -2,6 +2,7 @@ import { CommanderError } from 'commander';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { buildCli, type CliOptions } from './cli.js';
 import { exitCodes } from './terminal/exit.js';
+import { findCliName } from './terminal/find-cli-name.js';
 import { processStreams } from './terminal/output.js';
 
 /** Runs the command line of this process, and ends the process. */
@@ -15,7 +16,8 @@ export async function runCli(options: CliOptions = {}): Promise<never> {
         exitCode = code;
       },
     };
-    await buildCli(context, options).parseAsync();
+    const name = options.name ?? findCliName(process.argv[1] ?? '');
+    await buildCli(context, { ...options, name }).parseAsync();
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     // Commander has printed the message. Its exit code is 0 for help and version.

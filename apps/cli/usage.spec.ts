@@ -85,7 +85,7 @@ describe('a wrong argument', () => {
 describe('a command for the development stack', () => {
   it('says how to start one if none runs', async () => {
     const { code, err } = await atoll(['status', '--port-base', '1']);
-    expect([code, err]).toEqual([3, expect.stringContaining('`npx --no -- atoll dev`')]);
+    expect([code, err]).toEqual([3, expect.stringContaining('`atoll dev`')]);
   });
 });
 

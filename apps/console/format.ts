@@ -1,5 +1,6 @@
 import { RequestRejected } from '@atoll/client/admin';
 import { messageOf } from '@atoll/core/errors.js';
+import { hint } from './hints.js';
 
 /** Numbers, durations and texts for display. */
 
@@ -41,5 +42,5 @@ export function callerName(caller: string | null, user: string | null = null): s
 
 /** Formats an error for a visitor, without the error code. */
 export function formatError(error: unknown): string {
-  return error instanceof RequestRejected ? error.problem.detail : messageOf(error);
+  return error instanceof RequestRejected ? hint(error.problem.detail) : messageOf(error);
 }

@@ -8,6 +8,7 @@ import { ConflictCounts } from './conflicts/conflict-counts.js';
 import { ConflictsScreen } from './conflicts/conflicts-screen.js';
 import { EntitiesScreen } from './entities/entities-screen.js';
 import { formatCount, formatError } from './format.js';
+import { hint, terminal } from './hints.js';
 import { KeysDialog } from './keys-dialog.js';
 import { Link, path, segmentsOf } from './navigation.js';
 import { keepLinks, typesRevision } from './open-changes.js';
@@ -24,6 +25,7 @@ interface Known extends ConsoleInfo {
 
 async function readKnown(): Promise<Known> {
   const info = await readInfo();
+  terminal.value = info.terminal;
   const [{ types }, { role }] = await Promise.all([
     readAnywhere(info.regions, (client, signal) => client.request('GET /v1/types', {}, { signal })),
     readAnywhere(info.regions, (client, signal) => client.request('GET /v1/caller', {}, { signal })),
@@ -50,7 +52,7 @@ function InMemoryNote({ regions }: Pick<Known, 'regions'>) {
   if (!inMemory.value) return null;
   return (
     <p class="in-memory">
-      The data is in memory, and is lost when <code>atoll dev</code> stops. <code>--servers</code> starts
+      The data is in memory, and is lost when <code>{hint('atoll dev')}</code> stops. <code>--servers</code> starts
       Postgres and Kafka.
     </p>
   );

@@ -18,7 +18,6 @@ export function addNestCommand(cli: Command, invocation: Invocation): void {
         { ...flags, servers: true },
         {
           output,
-          cliName: invocation.cliName,
           defaultSchema: tourSchemaSource,
           supervisor: {
             program: join(projectRoot(), 'scripts', 'nest-watch.mjs'),

@@ -159,6 +159,7 @@ describe('the console', () => {
     expect(JSON.parse(answer)).toEqual({
       regions: ['us', 'eu'],
       isDevelopment: false,
+      terminal: { cliName: 'atoll', platform: process.platform },
       pid: process.pid,
       processes: [],
     });

@@ -10,7 +10,7 @@ it.each(['apps/demo/tour', 'examples/board', 'examples/shop'])(
     const schema = join(folder, 'atoll.config.ts');
     const path = join(repositoryRoot, schema);
     const { entityTypes } = ((await import(path)) as { readonly default: Atoll }).default;
-    const snapshot = new CommittedSnapshot(path, 'node bin/atoll.js', schema);
+    const snapshot = new CommittedSnapshot(path, schema);
     expect(() => snapshot.requireCurrent([...entityTypes.values()])).not.toThrow();
   },
 );

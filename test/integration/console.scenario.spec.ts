@@ -486,7 +486,7 @@ it('finds entities by an index, and shows how to bring a deleted one back', asyn
   const us = { region: 'us', url: (await memory.listen('us')).base, token };
   const client = createRegionClient(us);
   onTestFinished(() => client.close());
-  const served = await serveConsole({ port: 0, regions: [us] });
+  const served = await serveConsole({ port: 0, regions: [us], cliName: 'npx --no -- atoll' });
   onTestFinished(() => served.close());
   for (let votes = 1; votes <= 60; votes += 1) {
     const operations: FieldOperation[] = [

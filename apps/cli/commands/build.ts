@@ -29,7 +29,7 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
         const schema = await loadSchema(from);
         const unchecked = findUnchecked(schema.types);
         warnOfUnchecked(unchecked, output);
-        if (check) new CommittedSnapshot(from, invocation.cliName, given).requireCurrent(schema.types);
+        if (check) new CommittedSnapshot(from, given).requireCurrent(schema.types);
         mkdirSync(dirname(path), { recursive: true });
         writeFileSync(path, schema.module);
         const types = schema.types.map(({ name }) => name);

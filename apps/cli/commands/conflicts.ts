@@ -15,6 +15,7 @@ import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { quoteArgument } from '../terminal/spelling.js';
 import { describeLeft } from '../transfer/difference.js';
 import { describeType, placeText, showWrite } from './entities.js';
 import {
@@ -76,8 +77,8 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
         });
         output.answer(page, () => {
           output.table(conflictTable(page.conflicts, flags));
-          for (const entity of page.skipped) output.say(describeSkipped(entity));
-          if (page.next !== null) output.say(`next page: --after ${page.next}`);
+          for (const entity of page.skipped) output.hint(describeSkipped(entity));
+          if (page.next !== null) output.say(`next page: --after ${quoteArgument(page.next)}`);
         });
         return page.skipped.length > 0 ? exitCodes.failedCheck : exitCodes.ok;
       }),
@@ -302,7 +303,7 @@ function showConflicts({ entity, conflicts }: EntityConflicts, flags: StateFlags
   for (const conflict of conflicts) showConflict(conflict, output);
   const options = `${flags.past === true ? '--past ' : ''}--observed ${version} --keep DOT`;
   if (conflicts.length === 0) output.say(`no ${stateOf(flags)} conflicts`);
-  else output.say(`to write a side again, run atoll conflicts resolve with ${options}`);
+  else output.hint(`to write a side again, run atoll conflicts resolve with ${options}`);
 }
 
 function showConflict(conflict: Conflict, output: Output): void {

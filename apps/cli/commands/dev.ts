@@ -18,7 +18,7 @@ export function addDevCommands(
   ).action((flags: DevFlags) =>
     invocation.run(async (output) => {
       const { runDev } = await import('../dev/dev.js');
-      return runDev(flags, { output, cliName: invocation.cliName, defaultSchema });
+      return runDev(flags, { output, defaultSchema });
     }),
   );
   dev

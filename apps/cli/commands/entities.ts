@@ -12,6 +12,7 @@ import type {
 } from '@atoll/api/types.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { quoteArgument } from '../terminal/spelling.js';
 import {
   addEndpointOptions,
   chooseRegion,
@@ -135,7 +136,7 @@ export function addEntityCommands(cli: Command, invocation: Invocation): void {
         const page = await region.history({ type, id }, { limit, ...(after === undefined ? {} : { after }) });
         output.answer(page, () => {
           showHistory(page.entries, output);
-          if (page.next !== null) output.say(`next page: --after ${page.next}`);
+          if (page.next !== null) output.say(`next page: --after ${quoteArgument(page.next)}`);
           else if (page.compactedUntil !== null)
             output.say(
               `events up to ${page.compactedUntil} may be missing: they were compacted (historyDays) or erased`,
@@ -245,7 +246,7 @@ async function withRetryAdvice(
     return await write(options);
   } catch (error) {
     if (error instanceof AtollError && error.retryable)
-      error.message += `\nTo retry this write, add --mutation-id ${options.mutationId}`;
+      error.message += `\nTo retry this write, add --mutation-id ${quoteArgument(options.mutationId)}`;
     throw error;
   }
 }
@@ -274,7 +275,7 @@ async function readOrReport(
 function showReads(reads: readonly (EntityRead | FailedRead)[], output: Output): void {
   for (const read of reads) {
     if ('error' in read) {
-      output.say(`${read.region}: unreachable; ${read.error}`);
+      output.hint(`${read.region}: unreachable; ${read.error}`);
       continue;
     }
     const { region, value, version, conflicts, quarantined, stalenessMs } = read;

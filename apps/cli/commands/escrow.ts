@@ -126,7 +126,7 @@ function showRun(output: Output, run: EscrowRun, advice?: string): number {
     output.say(`${run.found} ${run.found === 1 ? 'counter' : 'counters'}`);
     if (run.applied && !isDone) output.say(`Not moved yet: ${run.found - run.moved}. Run the command again.`);
     if (!run.applied) output.say(dryRunNote);
-    else if (advice !== undefined) output.say(advice);
+    else if (advice !== undefined) output.hint(advice);
   });
   return !run.applied || isDone ? exitCodes.ok : exitCodes.notConverged;
 }

@@ -3,8 +3,6 @@ import type { Output } from '../terminal/output.js';
 
 /** One run of the CLI. */
 export interface Invocation {
-  /** How the user started the CLI, such as `npx --no -- atoll`. For hints. */
-  readonly cliName: string;
   /** Runs a command. Its result, or its error, becomes the exit code of the CLI. */
   run(work: (output: Output) => Promise<number>): Promise<void>;
 }

@@ -3,6 +3,7 @@ import { countedEntitiesMax } from '@atoll/api/limits.js';
 import type { EntityQuery, EntityTypeDescription, Json, QueryPage } from '@atoll/api/types.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { quoteArgument } from '../terminal/spelling.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
 import { describeType, maxWaitOption, sessionOption } from './entities.js';
 import { readCount, type Invocation } from './invocation.js';
@@ -116,5 +117,5 @@ function showPage({ entities, next, count, counts = [], region }: QueryPage, out
     output.say(`${JSON.stringify(one.value)}: ${one.isCapped ? 'at least ' : ''}${one.count}`);
   if (count !== undefined)
     output.say(`${count >= countedEntitiesMax ? 'at least ' : ''}${count} in all pages`);
-  if (next !== null) output.say(`next page: --after ${next}`);
+  if (next !== null) output.say(`next page: --after ${quoteArgument(next)}`);
 }

@@ -166,13 +166,13 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
   const isDone = results.every((one) => 'state' in one && one.state === 'removed');
   output.answer({ removed: name, regions: results }, () => {
     for (const one of results)
-      output.say(
+      output.hint(
         'state' in one ? `${one.region}: ${describeRemoval(name, one)}` : `${one.region}: ${one.reason}`,
       );
     if (isRunning) output.say(`${name} runs, so it was not removed: stop all of its processes first`);
     else if (flags.apply !== true) output.say(dryRunNote);
     else if (!isDone)
-      output.say(
+      output.hint(
         'The regions wait for each other. Run the command again to see whether they have finished. atoll status shows what is left.',
       );
     else output.say(`Next, replace ${name}, or take it out of the settings: see the runbook close-region.`);
@@ -199,7 +199,7 @@ function describeJoin(
 ): void {
   if (notRestored && applied) return output.say(`${region} continues with its database`);
   if (state === 'joined') return output.say(`${region} needs no new identity: nothing to change`);
-  if (reason !== null) output.say(reason);
+  if (reason !== null) output.hint(reason);
   if (!notRestored && (state !== 'joining' || applied))
     output.say(
       `its database is missing ${missingEvents} of its events, and has ${eventsOnlyHere} that no other region has`,
@@ -208,7 +208,7 @@ function describeJoin(
     output.say(`${region} joins with a new identity; it serves when it has fetched the missing events`);
   else if (state !== 'joining') output.say(dryRunNote);
   if (applied || state === 'joining')
-    output.say('to follow its progress: atoll wait --converged --max-wait 86400000');
+    output.hint('to follow its progress: atoll wait --converged --max-wait 86400000');
 }
 
 function isSame({ before, after }: { readonly before: Membership; readonly after: Membership }): boolean {

@@ -22,7 +22,7 @@ export async function findRunningStack(portBase = portBaseDefault): Promise<Runn
     throw new CommandFailed(
       exitCodes.unreachable,
       `no development stack runs on this machine with port base ${portBase}. ` +
-        'Start one with `npx --no -- atoll dev`, or name deployed regions with --endpoint',
+        'Start one with `atoll dev`, or name deployed regions with --endpoint',
       { cause: error },
     );
   }

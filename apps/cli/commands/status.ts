@@ -279,12 +279,12 @@ const inMemoryNote =
 
 function show(answers: readonly RegionStatus[], output: Output): void {
   const topologies = topologiesOf(answers);
-  if (topologies.some(({ inMemory }) => inMemory)) output.say(`${inMemoryNote}\n`);
+  if (topologies.some(({ inMemory }) => inMemory)) output.hint(`${inMemoryNote}\n`);
   output.table({
     columns: ['region', 'state', 'actor', 'processes', 'shards served', 'pending', 'quarantined'],
     rows: answers.map(regionRow),
   });
-  for (const note of answers.flatMap(notesOf)) output.say(`\n${note}`);
+  for (const note of answers.flatMap(notesOf)) output.hint(`\n${note}`);
   for (const operation of operationsOf(answers)) showOperation(operation, output);
   showLargeEntities(answers, output);
   const voters = answers.flatMap((answer) =>
@@ -319,9 +319,9 @@ function showOperation(operation: UnfinishedOperation, output: Output): void {
   const showSteps = (label: string, steps: UnfinishedOperation['forward'], without: string): void => {
     output.say(steps.length > 0 ? `  ${label}:` : `  ${without}`);
     for (const [index, { text, command }] of steps.entries())
-      output.say(`    ${index + 1}. ${text}${command === null ? '' : `: ${command}`}`);
+      output.hint(`    ${index + 1}. ${text}${command === null ? '' : `: ${command}`}`);
   };
-  output.say(`\n${summary}. ${effect}`);
+  output.hint(`\n${summary}. ${effect}`);
   showList('done in', doneIn);
   showList('not done in', pendingIn);
   showList('not ended in shards', pendingShards);

@@ -16,6 +16,8 @@ export interface ConsoleInfo {
   readonly isDevelopment: boolean;
   /** The process that serves the console, and runs the development stack if there is one. */
   readonly pid: number;
+  /** How the user has started the CLI, and its `process.platform`. For the commands that the screens show. */
+  readonly terminal: { readonly cliName: string; readonly platform: string };
   /** Processes of a development stack; empty for deployed regions. */
   readonly processes: readonly ProcessAddresses[];
 }

@@ -27,7 +27,7 @@ export function addConsoleCommand(cli: Command, invocation: Invocation): void {
         const regions = await readEndpoints(flags);
         const hasToken = regions.some(({ token }) => token !== undefined);
         const key = hasToken ? randomBytes(16).toString('base64url') : undefined;
-        const server = await serveConsole({ port: flags.port, regions, key }).catch(
+        const server = await serveConsole({ port: flags.port, regions, key, cliName: output.cliName }).catch(
           (error: NodeJS.ErrnoException) => {
             if (error.code !== 'EADDRINUSE') throw error;
             throw usage(`port ${flags.port} is used by another program: choose another --port`);

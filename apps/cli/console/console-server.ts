@@ -43,6 +43,8 @@ export interface ConsoleOptions {
   /** 0: any free port. */
   readonly port: number;
   readonly regions: readonly ConsoleRegion[];
+  /** How the user starts the CLI. Default: `atoll`. */
+  readonly cliName?: string;
   /** The key that protects the console. Only browsers that have opened `/?key=…` get data. Absent: every user of this machine. */
   readonly key?: string | undefined;
   /** The links between the regions. Only a development stack has them. */
@@ -190,12 +192,13 @@ class ConsoleRequests {
     if (name === 'regions') return this.forward(request, region, `/${rest.join('/')}${search}`, response);
     switch (`${method} ${name}`) {
       case 'GET info': {
-        const { regions, links, processes = [] } = this.options;
+        const { regions, links, processes = [], cliName = 'atoll' } = this.options;
         const names = regions.map(({ region }) => region);
         const info: ConsoleInfo = {
           regions: names,
           isDevelopment: links !== undefined,
           pid: process.pid,
+          terminal: { cliName, platform: process.platform },
           processes,
         };
         return respondJson(response, 200, info);

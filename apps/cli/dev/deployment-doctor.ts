@@ -23,6 +23,6 @@ export async function runDeploymentDoctor(settingsFile: string | undefined, outp
   });
   if (report === '') throw new CommandFailed(exitCodes.failedCheck, errors || String(error));
   if (errors !== '') output.warn(errors);
-  output.answer(output.form === 'json' ? parseJson(report) : undefined, () => output.say(report));
+  output.answer(output.form === 'json' ? parseJson(report) : undefined, () => output.hint(report));
   return error === null ? exitCodes.ok : exitCodes.failedCheck;
 }

@@ -38,7 +38,7 @@ let printed: string;
 let committed: CommittedSnapshot;
 beforeEach(() => {
   [directory, printed] = [mkdtempSync(join(tmpdir(), 'atoll-dev-')), ''];
-  committed = new CommittedSnapshot(join(directory, 'atoll.config.ts'), 'atoll', undefined);
+  committed = new CommittedSnapshot(join(directory, 'atoll.config.ts'), undefined);
   return () => rmSync(directory, { recursive: true });
 });
 

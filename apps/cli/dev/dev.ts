@@ -36,7 +36,6 @@ export interface DevRegions extends RunningRegions {
 
 export interface DevContext {
   readonly output: Output;
-  readonly cliName: string;
   /** Path of the schema that is used without `--config`. */
   readonly defaultSchema?: string | undefined;
   /** Starts servers if this machine has them or can install them, unless `--servers` or `--no-servers` decides. */
@@ -64,9 +63,9 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
 
   if (flags.untilStdinEnds === true) stopWhenInputEnds();
   // With free ports, the command is known only after the start.
-  const orCommand = flags.portBase === 0 ? '' : `, or run \`${stopCommand(context, flags)}\``;
-  output.say(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
-  const committed = new CommittedSnapshot(path, context.cliName, flags.config ?? context.defaultSchema);
+  const orCommand = flags.portBase === 0 ? '' : `, or run \`${stopCommand(flags.portBase)}\``;
+  output.hint(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
+  const committed = new CommittedSnapshot(path, flags.config ?? context.defaultSchema);
   const { persist } = stackFlags;
   const terminal = process.stdin.isTTY ? process.stdin : undefined;
   const snapshotOfData = (regions: readonly RegionClient[]): DevSnapshot =>
@@ -91,6 +90,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       port: running.stack.descriptor.portBase,
       regions: regions.clients,
       links,
+      cliName: output.cliName,
       processes: running.processes.map(({ region, name, httpUrl, grpcAddress }) => {
         const servers = dev.serverAddressesOf(region);
         if (servers === undefined) return { name, httpUrl, grpcAddress };
@@ -243,7 +243,7 @@ function showAddresses(addresses: Addresses, output: Output): void {
 
 function showSuggestions(
   { stack }: DevRegions,
-  { output, cliName }: DevContext,
+  { output }: DevContext,
   examples: readonly string[],
 ): void {
   const { portBase } = stack.descriptor;
@@ -252,16 +252,13 @@ function showSuggestions(
   const faults = [`link cut ${first}`, 'link heal', `region kill ${first}`, `region start ${first}`];
   output.say('\nTry in another terminal:');
   for (const command of ['status', 'watch', ...examples, ...faults]) {
-    output.say(`  ${cliName} ${command}${options}`);
+    output.hint(`  atoll ${command}${options}`);
   }
-  output.say(`\nEverything runs until Ctrl-C, or \`${stopCommand({ cliName }, { portBase })}\`.`);
+  output.hint(`\nEverything runs until Ctrl-C, or \`${stopCommand(portBase)}\`.`);
 }
 
-function stopCommand(
-  { cliName }: Pick<DevContext, 'cliName'>,
-  { portBase }: Pick<DevFlags, 'portBase'>,
-): string {
-  return `${cliName} dev stop${portBaseOption(portBase)}`;
+function stopCommand(portBase: number): string {
+  return `atoll dev stop${portBaseOption(portBase)}`;
 }
 
 function portBaseOption(portBase: number): string {

@@ -42,10 +42,10 @@ export function addDrillCommands(cli: Command, invocation: Invocation): void {
         for (const drill of drills) {
           const report = await drill.run({
             reports,
-            say: (line) => output.say(line),
+            say: (line) => output.hint(line),
             show: (describe, work) => withProgress(output, describe, work),
           });
-          for (const failure of report.failures) output.say(`FAILED: ${failure}`);
+          for (const failure of report.failures) output.hint(`FAILED: ${failure}`);
           if (report.passed) output.say('passed');
           results.push(report);
         }

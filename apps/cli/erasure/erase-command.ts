@@ -100,7 +100,7 @@ async function showStatus(
           `  ${region}: ${error === undefined ? describeProgress(erasures.find((one) => one.dot === dot)) : 'unknown'}`,
         );
     }
-    for (const { region, error } of regions) if (error !== undefined) output.say(`${region}: ${error}`);
+    for (const { region, error } of regions) if (error !== undefined) output.hint(`${region}: ${error}`);
     if (all.length > 0) output.say(remainsNote);
   });
   return applied ? exitCodes.ok : exitCodes.notConverged;

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { quoteArgument } from '../terminal/spelling.js';
 import type { InitRequest } from './init-request.js';
 import { grpcPort } from './templates.js';
 import type { InitOutcome } from './write-deployment.js';
@@ -6,14 +7,10 @@ import type { InitOutcome } from './write-deployment.js';
 /** A sentence, and the lines below it. */
 type Step = readonly string[];
 
-/**
- * Describes the files that `atoll init` has written, and the steps that are left, in their order.
- *
- * @param atoll how the user starts the CLI
- */
-export function describeOutcome(request: InitRequest, outcome: InitOutcome, atoll: string): string {
+/** Describes the files that `atoll init` has written, and the steps that are left, in their order. */
+export function describeOutcome(request: InitRequest, outcome: InitOutcome): string {
   const { deployment, regions, created, changed } = outcome;
-  const steps = [...fillSteps(request, outcome, atoll), ...deploySteps(request, outcome, atoll)];
+  const steps = [...fillSteps(request, outcome), ...deploySteps(request, outcome)];
   return [
     `${request.dir} has the deployment ${deployment}, with the regions ${regions.join(', ')}.`,
     ...(created.length > 0 ? [`New files: ${created.length}.`] : []),
@@ -31,7 +28,6 @@ export function describeOutcome(request: InitRequest, outcome: InitOutcome, atol
 function fillSteps(
   { dir }: InitRequest,
   { unfilled, withoutDatabase }: InitOutcome,
-  atoll: string,
 ): readonly Step[] {
   const files = Object.entries(unfilled).map(([path, values]) => `${path}: ${values.join(', ')}`);
   const [region] = Object.values(unfilled)
@@ -41,7 +37,7 @@ function fillSteps(
     'Fill in these addresses:',
     ...files,
     'This command does it for a region, and adds the host to its certificate. After editing by hand, run it without addresses.',
-    `${atoll} init --dir ${dir} --kafka ${region}=HOST:9092 --admin-host ${region}=HOST`,
+    `atoll init --dir ${quoteArgument(dir)} --kafka ${region}=HOST:9092 --admin-host ${region}=HOST`,
   ];
   const databases = [
     'Create an empty database and a role that owns it. Write postgres://ROLE:PASSWORD@HOST/DATABASE?sslmode=verify-full into:',
@@ -50,10 +46,10 @@ function fillSteps(
   return [...(files.length > 0 ? [addresses] : []), ...(withoutDatabase.length > 0 ? [databases] : [])];
 }
 
-function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string): readonly Step[] {
+function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[] {
   const { dir, named, adds } = request;
-  const operator = `--settings ${join(dir, 'operator.yaml')}`;
-  const status = `${atoll} status ${operator}`;
+  const operator = `--settings ${quoteArgument(join(dir, 'operator.yaml'))}`;
+  const status = `atoll status ${operator}`;
   const isBeforeStart = !adds && (named.length > 0 || outcome.withoutDatabase.length > 0);
   if (!adds && !isBeforeStart) {
     const deploy = [
@@ -63,15 +59,15 @@ function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string):
   }
   const starting = adds ? named : outcome.regions;
   const running = outcome.regions.filter((region) => !starting.includes(region));
-  const settingsOf = (region: string): string => `--settings ${join(dir, region, 'settings.yaml')}`;
+  const settingsOf = (region: string): string => `--settings ${quoteArgument(join(dir, region, 'settings.yaml'))}`;
   const build = [
     'Write the snapshot of your schema, which you commit, and build the schema:',
-    `${atoll} schema update`,
-    ...starting.map((region) => `${atoll} build --out ${join(dir, region, 'atoll.config.js')}`),
+    `atoll schema update`,
+    ...starting.map((region) => `atoll build --out ${quoteArgument(join(dir, region, 'atoll.config.js'))}`),
   ];
   const check = [
     'Check the deployment, on a machine that reaches its servers. If Kafka needs TLS or a login, add that to the settings first.',
-    ...starting.map((region) => `${atoll} doctor ${settingsOf(region)}`),
+    ...starting.map((region) => `atoll doctor ${settingsOf(region)}`),
   ];
   const start = [
     `Start ${starting.join(' and ')}${adds ? ' only now' : ', in any order'}: with the Helm chart, with the image, or each process by`,
@@ -98,7 +94,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string):
     confirm,
     [
       'Only if it shall vote about strong types, make it a voter:',
-      ...starting.map((region) => `${atoll} region add ${region} --voter --apply ${operator}`),
+      ...starting.map((region) => `atoll region add ${region} --voter --apply ${operator}`),
     ],
     keep,
   ];

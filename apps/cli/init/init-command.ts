@@ -36,8 +36,8 @@ export function addInitCommand(cli: Command, invocation: Invocation): void {
         const request = readInitRequest(flags);
         const outcome = await writeDeployment(request);
         for (const line of outcome.warnings) output.warn(`warning: ${line}`);
-        const text = describeOutcome(request, outcome, invocation.cliName);
-        output.answer(outcome, () => output.say(text));
+        const text = describeOutcome(request, outcome);
+        output.answer(outcome, () => output.hint(text));
         return exitCodes.ok;
       }),
     );

@@ -2,6 +2,7 @@ import { dirname } from 'node:path';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { quoteArgument } from '../terminal/spelling.js';
 import {
   acceptOption,
   compareSnapshots,
@@ -29,9 +30,9 @@ export class CommittedSnapshot {
   readonly updateCommand: string;
 
   /** @param given the schema as the user has named it, if at all */
-  constructor(schemaPath: string, cliName: string, given: string | undefined) {
+  constructor(schemaPath: string, given: string | undefined) {
     this.path = snapshotPathIn(dirname(schemaPath));
-    this.updateCommand = `${cliName} schema update${given === undefined ? '' : ` ${given}`}`;
+    this.updateCommand = `atoll schema update${given === undefined ? '' : ` ${quoteArgument(given)}`}`;
   }
 
   isCurrent(types: readonly EntityType[]): boolean {

@@ -22,12 +22,12 @@ export function addSchemaCommand(cli: Command, invocation: Invocation): void {
         const { loadSchema, requireSchema } = await import('../dev/schema.js');
         const from = requireSchema(given);
         const { types } = await loadSchema(from);
-        const snapshot = new CommittedSnapshot(from, invocation.cliName, given);
+        const snapshot = new CommittedSnapshot(from, given);
         const unchecked = findUnchecked(types);
         warnOfUnchecked(unchecked, output);
         const { changed, accepted } = snapshot.update(types, accept);
         output.answer({ path: snapshot.path, changed, accepted, unchecked }, () => {
-          for (const { message } of accepted) output.say(`accepted: ${message}`);
+          for (const { message } of accepted) output.hint(`accepted: ${message}`);
           const verdict = accepted.length === 0 ? `${passedVerdict} ` : '';
           output.say(`${verdict}${snapshot.path} ${changed ? 'is written. Commit it.' : 'is up to date.'}`);
         });

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { spellCommands, type Spelling } from './spelling.js';
 import { formatTable, type Table } from './table.js';
 
 export type OutputForm = 'text' | 'json';
@@ -12,14 +13,18 @@ export const dryRunNote = 'nothing was changed; add --apply to make the change';
  */
 export interface Output {
   readonly form: OutputForm;
+  /** How the user starts the CLI. */
+  readonly cliName: string;
   /** A human-readable line: on standard output, or with JSON on standard error. */
   say(line?: string): void;
+  /** Like `say`, for advice and for messages of a region: `atoll status` gets the user's spelling. Never for stored data. */
+  hint(line: string): void;
   table(table: Table, indent?: string): void;
   /** The result of the command: `document` as JSON, or what `asText` prints. */
   answer(document: unknown, asText: () => void): void;
   /** One of several results: a line of JSON, or what `asText` prints. */
   each(document: unknown, asText: () => void): void;
-  /** A line on standard error, in either form. */
+  /** A line on standard error, in either form. Commands are spelled as in `hint`. */
   warn(line: string): void;
   /** Waits until the readers have taken the output, or are gone. Until then, output for a pipe stays in memory. */
   flush(): Promise<void>;
@@ -74,11 +79,13 @@ export async function pause({ readerGone }: Output, millis: number): Promise<voi
   });
 }
 
-export function createOutput(form: OutputForm, streams: Streams): Output {
+export function createOutput(form: OutputForm, streams: Streams, spelling: Spelling = { cliName: 'atoll' }): Output {
   const writeText = form === 'text' ? streams.out : streams.err;
   return {
     form,
+    cliName: spelling.cliName,
     say: (line = '') => writeText(`${line}\n`),
+    hint: (line) => writeText(`${spellCommands(line, spelling)}\n`),
     table(table, indent) {
       for (const line of formatTable(table, indent)) writeText(`${line}\n`);
     },
@@ -90,7 +97,7 @@ export function createOutput(form: OutputForm, streams: Streams): Output {
       if (form === 'json') streams.out(`${JSON.stringify(document)}\n`);
       else asText();
     },
-    warn: (line) => streams.err(`${line}\n`),
+    warn: (line) => streams.err(`${spellCommands(line, spelling)}\n`),
     flush: async () => streams.flush?.(),
     readerGone: streams.readerGone ?? new AbortController().signal,
   };

@@ -9,6 +9,7 @@ import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from 
 import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress, type Progress } from '../terminal/progress.js';
+import { spellCommands } from '../terminal/spelling.js';
 import { checkedLines, type InputPosition } from './checked-lines.js';
 import {
   canHaveProperties,
@@ -290,7 +291,7 @@ export async function runClear(
     const done = type === undefined ? 'deleted' : 'cleared';
     if (applies) output.say(`${entities(Math.max(0, found - last.found))} ${done}, ${last.found} left`);
     else output.say(`${entities(found - first.rejected)} would be ${done}`);
-    if (last.rejection !== null) output.say(`rejected: ${last.rejection}`);
+    if (last.rejection !== null) output.hint(`rejected: ${last.rejection}`);
     if (!applies) output.say(dryRunNote);
   });
   const untouched = Object.entries(type?.fields ?? {}).filter(
@@ -311,7 +312,7 @@ function describeWait({ waitingFor }: ValueWriter): string {
 }
 
 function showUndone({ id, result, first, reason, left }: UndoneEntity, output: Output): void {
-  const cause = reason ?? (first && `first changed ${describeStamp(first)}`);
+  const cause = reason ? spellCommands(reason, output) : first && `first changed ${describeStamp(first)}`;
   output.say(`${result.padEnd(9)} ${JSON.stringify(id)}: ${cause}`);
   for (const field of left) output.say(`  left ${describeLeft(field)}`);
 }

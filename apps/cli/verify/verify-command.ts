@@ -76,7 +76,7 @@ export function addVerifyCommand(cli: Command, invocation: Invocation): void {
         const result = flags.apply && repairs.length > 0 ? await compare() : found;
         output.answer({ ...result, ...(flags.repair && { repairs }) }, () => {
           for (const one of repairs)
-            output.say(
+            output.hint(
               `${describe(one)}: ${one.state}${one.reason === null ? '' : `, because ${one.reason}`}`,
             );
           show(output, repairs.length > 0 && !flags.apply ? { ...result, findings: [] } : result);
@@ -168,6 +168,6 @@ function describe({ region, type, id, cause, events }: VerificationFinding): str
 
 function show(output: Output, { outcome, entities, findings, skipped }: VerificationResult): void {
   for (const finding of findings) output.say(describe(finding));
-  for (const reason of skipped) output.say(reason);
+  for (const reason of skipped) output.hint(reason);
   output.say(`${outcome}: ${entities} ${entities === 1 ? 'entity' : 'entities'} compared`);
 }

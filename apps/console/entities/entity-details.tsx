@@ -1,6 +1,7 @@
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { hint } from '../hints.js';
 import { ChangeDialog } from './change-dialog.js';
 import { describeChange, formatValue, isObject } from './describe-change.js';
 import { EntityView } from './entity-view.js';
@@ -286,7 +287,7 @@ function Conflicts({ view: { regions, answers, failures }, writable }: Conflicts
       />
       {answer.hasMoreConflicts && (
         <p class="note">
-          There are more. <code>atoll conflicts list</code> lists them.
+          There are more. <code>{hint('atoll conflicts list')}</code> lists them.
         </p>
       )}
     </section>

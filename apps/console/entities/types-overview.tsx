@@ -4,6 +4,7 @@ import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { formatCount, formatEntities, formatError, formatList } from '../format.js';
+import { hint } from '../hints.js';
 import { Link, pathTo } from '../navigation.js';
 import { readAnywhere } from '../region-reads.js';
 import { isObject } from './describe-change.js';
@@ -40,7 +41,7 @@ export function TypesOverview({ types, regions }: TypesOverviewProps) {
       <h1>Entities</h1>
       <p class="lead">
         Choose a type to see its entities. Create an entity from your service, or with{' '}
-        <code>{'atoll change <type> <id>'}</code>.
+        <code>{hint('atoll change <type> <id>')}</code>.
       </p>
       <p class="note">
         Counted{source.value !== undefined && ` in region ${source.value}`}, up to {formatCount(pageSizeMax)}{' '}

@@ -3,6 +3,7 @@ import { useMemo, useRef } from 'preact/hooks';
 import { handOverAll, type HandoverResult } from '@atoll/client/admin';
 import { clientOf } from '../cli-requests.js';
 import { formatError } from '../format.js';
+import { hint } from '../hints.js';
 import { NewestResponses } from '../newest-responses.js';
 
 /** Makes one region the leader of all strong shards. What would change is shown before anything does. */
@@ -67,7 +68,7 @@ export function MoveLeaders({ regions }: { readonly regions: readonly string[] }
         </label>
         <p role="status">{isWorking.value ? 'Asks the regions…' : message.value}</p>
         <p class="note">
-          As a command: <code>atoll handover --all --to {to.value} --apply</code>
+          As a command: <code>{hint(`atoll handover --all --to ${to.value} --apply`)}</code>
         </p>
         <form method="dialog" class="buttons">
           {count > 0 && (

@@ -12,6 +12,7 @@ import {
 } from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
 import { formatAge, formatCount, formatEntities, formatList } from '../format.js';
+import { hint } from '../hints.js';
 import { Scrolling } from '../scrolling.js';
 import { useIsLate } from '../use-is-late.js';
 import { MoveLeaders } from './move-leaders.js';
@@ -51,7 +52,7 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
       <header class="title">
         <div role="status">
           <h1>{headline}</h1>
-          <p class="lead">{lead}</p>
+          <p class="lead">{hint(lead)}</p>
         </div>
         <time class="note">{new Date(view.atMillis.value).toISOString().slice(11, 19)} UTC</time>
       </header>
@@ -61,7 +62,7 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
           {others.map((problem) => (
             <li key={problem.text}>
               {problem.text}
-              {problem.detail !== undefined && <p class="note">{problem.detail}</p>}
+              {problem.detail !== undefined && <p class="note">{hint(problem.detail)}</p>}
               {isNew(problem) && <Runbook name={problem.runbook} />}
             </li>
           ))}
@@ -83,7 +84,7 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
         <>
           <h2>Addresses</h2>
           <p class="note">
-            Process {pid} runs everything on this screen. <code>atoll dev stop</code> ends it.
+            Process {pid} runs everything on this screen. <code>{hint('atoll dev stop')}</code> ends it.
           </p>
           <Addresses processes={processes} />
         </>
@@ -101,7 +102,7 @@ function LastRun({ view }: { readonly view: RegionsView }) {
   if (last === undefined)
     return (
       <p>
-        No verification has ended yet. Run <code>atoll verify</code> to compare the regions.
+        No verification has ended yet. Run <code>{hint('atoll verify')}</code> to compare the regions.
       </p>
     );
   const { region, endedAt, deep, complete, entities, findings } = last;

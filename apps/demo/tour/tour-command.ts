@@ -65,7 +65,6 @@ export function addTourCommand(cli: Command, invocation: Invocation): void {
         const input = await readTourInput(flags);
         return runDev(flags, {
           output,
-          cliName: invocation.cliName,
           defaultSchema: tourSchemaSource,
           prefersServers: true,
           askBefore:

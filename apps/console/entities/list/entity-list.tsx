@@ -4,6 +4,7 @@ import { countedEntitiesMax } from '@atoll/api/limits.js';
 import type { EntityQuery, EntityTypeDescription, QueryPage } from '@atoll/api/types.js';
 import { AtollError, RequestRejected } from '@atoll/client/admin';
 import { formatCount, formatEntities, formatError, noticeableMillis } from '../../format.js';
+import { hint } from '../../hints.js';
 import { Link, pathTo } from '../../navigation.js';
 import { readAnywhere } from '../../region-reads.js';
 import { Scrolling } from '../../scrolling.js';
@@ -90,7 +91,7 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
           <>
             Region {source} has no {type} yet. Create one from your service, or with{' '}
             <code>
-              atoll change {type} {'<id>'}
+              {hint(`atoll change ${type} <id>`)}
             </code>
             .
           </>
