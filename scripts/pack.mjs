@@ -10,4 +10,8 @@ const packages = join(root, 'dist', 'packages');
 
 await buildIfNeeded();
 writePackages(packages);
-console.log(`Install them in your own folder:\n\n  npm install ${join(packages, '*.tgz')}`);
+const { quoteArgument } = await import('../apps/cli/dist/terminal/spelling.js');
+const add = `node ${quoteArgument(join(root, 'bin', 'add-packages.js'))}`;
+console.log(
+  `To add the packages to your project, run one of these in its folder:\n\n  ${add} npm\n  ${add} pnpm`,
+);

@@ -52,7 +52,10 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
     .description('Start Atoll regions on this machine, and operate deployed ones')
     .addOption(new Option('--output <form>', 'form of the output').choices(['text', 'json']).default('text'))
     .configureHelp({ showGlobalOptions: true })
-    .configureOutput({ writeOut: (text) => streams.out(spellCommands(text, { cliName })), writeErr: (text) => streams.err(spellCommands(text, { cliName })) })
+    .configureOutput({
+      writeOut: (text) => streams.out(spellCommands(text, { cliName })),
+      writeErr: (text) => streams.err(spellCommands(text, { cliName })),
+    })
     .exitOverride();
   const invocation: Invocation = {
     async run(work) {

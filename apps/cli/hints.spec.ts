@@ -21,7 +21,11 @@ afterAll(() => servers?.stop(), apiServerStartMillisMax);
 async function atoll(...args: readonly string[]): Promise<string> {
   let printed = '';
   const write = (text: string): void => void (printed += text);
-  const context = { streams: { out: write, err: write }, signalExitCode: () => undefined, onExit: () => undefined };
+  const context = {
+    streams: { out: write, err: write },
+    signalExitCode: () => undefined,
+    onExit: () => undefined,
+  };
   await buildCli(context, { name: 'pnpm exec atoll' }).parseAsync(args, { from: 'user' });
   return printed;
 }
@@ -30,7 +34,9 @@ it("spells the commands in a region's errors and status as the CLI was called", 
   expect(await atoll('escrow', 'revoke', '--from', 'eu', '--database-is-destroyed', ...endpoint)).toMatch(
     /^error: .*run '?pnpm exec atoll (escrow drain|region remove)/,
   );
-  expect(await atoll('escrow', 'drain', '--region', 'us', '--to', 'eu', '--apply', ...endpoint)).toContain('pnpm exec atoll escrow resume');
+  expect(await atoll('escrow', 'drain', '--region', 'us', '--to', 'eu', '--apply', ...endpoint)).toContain(
+    'pnpm exec atoll escrow resume',
+  );
   const status = await atoll('status', ...endpoint);
   expect(status).toContain('pnpm exec atoll escrow resume');
   expect(status).not.toMatch(/(?<!pnpm exec )atoll /);

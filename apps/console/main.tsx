@@ -52,8 +52,8 @@ function InMemoryNote({ regions }: Pick<Known, 'regions'>) {
   if (!inMemory.value) return null;
   return (
     <p class="in-memory">
-      The data is in memory, and is lost when <code>{hint('atoll dev')}</code> stops. <code>--servers</code> starts
-      Postgres and Kafka.
+      The data is in memory, and is lost when <code>{hint('atoll dev')}</code> stops. <code>--servers</code>{' '}
+      starts Postgres and Kafka.
     </p>
   );
 }

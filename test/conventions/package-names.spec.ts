@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { codeBlocksOf } from '../docs/code-blocks.js';
 import { readText, trackedFiles } from './repository.js';
 
 /*
@@ -11,7 +12,6 @@ interface Manifest {
   readonly version: string;
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
-  readonly peerDependencies?: Readonly<Record<string, string>>;
 }
 
 const files = trackedFiles();
@@ -41,7 +41,13 @@ describe('no document, message or script', () => {
       what: 'installs one of our packages by its name',
       pattern: /\b(npm|pnpm|yarn|bun) (i|install|add|create|init)( [^\s`#]+)* @?atoll\b/,
       wrong: ['npm install -D zod @atoll/cli', 'npm i -g atoll', 'yarn add @atoll/client'],
-      correct: ['npm install ../atoll/dist/packages/*.tgz'],
+      correct: ['node ../atoll/bin/add-packages.js npm'],
+    },
+    {
+      what: 'installs our packages from files by hand, which fetches those that they need by name',
+      pattern: /\b(npm|pnpm) (i|install|add) .*atoll.*\.tgz/,
+      wrong: ['pnpm add ../atoll/dist/packages/*.tgz', 'npm install atoll-client-0.1.0.tgz'],
+      correct: ['node ../atoll/bin/add-packages.js pnpm'],
     },
     {
       what: 'names one of our images without a registry',
@@ -76,23 +82,11 @@ it('no example depends on one of our packages by its name', () => {
   expect(named.filter(isOurs)).toEqual([]);
 });
 
-it('a document that installs our packages from files also installs those that they need, which npm would fetch by name', () => {
-  const manifests = files
-    .filter((path) => /^(libs|apps)\/[^/]+\/package\.json$/.test(path))
-    .map(readManifest);
-  const needs = new Map(
-    manifests.map((one) => [one.name, Object.keys({ ...one.dependencies, ...one.peerDependencies })]),
-  );
-  const command = /npm install .*\/atoll-\{?([\w,]+)\}?-\S*\.tgz/g;
-  const documents = texts.filter((path) => readText(path).match(command) !== null);
-  expect(documents).toContain('docs/guides/services.md');
-  for (const document of documents) {
-    const installed: string[] = [];
-    for (const [line, names = ''] of readText(document).matchAll(command)) {
-      installed.push(...names.split(',').map((name) => `@atoll/${name}`));
-      const needed = installed.flatMap((name) => needs.get(name) ?? []).filter(isOurs);
-      const fetched = needed.filter((name) => !installed.includes(name));
-      expect(fetched, `${document}: ${line}`).toEqual([]);
-    }
-  }
+it('the commands of the tutorial have no syntax that differs between sh, zsh, cmd and PowerShell', () => {
+  const lines = codeBlocksOf(readText('docs/start.md'))
+    .filter(({ language }) => language === 'sh')
+    .flatMap(({ code }) => code.split('\n'));
+  const differs = (line: string): boolean =>
+    /[$%!`\\]/.test(line) || /[^\w .:/=@-]/.test(line.replace(/"[^"]*"/g, ''));
+  expect(lines.filter(differs)).toEqual([]);
 });

@@ -7,7 +7,7 @@ import { brokenLinks } from '../conventions/broken-links.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
-import { installMillisMax, packAll } from './pack-all.js';
+import { addPackages, installMillisMax, packAll } from './pack-all.js';
 import { run } from './run.js';
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
@@ -226,7 +226,8 @@ describe.concurrent(
       { tags: 'long' },
       async () => {
         const shop = await copyShop('shop');
-        await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
+        await addPackages('npm', shop);
+        await run('npm', ['install', ...installOptions, '--prefer-offline'], shop);
         await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
         await withRegions(() => run('npm', ['test'], shop));
         await withRegions(() =>
@@ -259,7 +260,8 @@ describe.concurrent(
       const board = join(scratch, 'board');
       const filter = (path: string): boolean => basename(path) !== 'dist';
       await cp(join(repositoryRoot, 'examples', 'board'), board, { recursive: true, filter });
-      await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], board);
+      await addPackages('npm', board);
+      await run('npm', ['install', ...installOptions, '--prefer-offline'], board);
       await run('npm', ['run', 'build'], board);
     });
   },

@@ -18,3 +18,13 @@ export async function packAll(): Promise<ReadonlyMap<string, string>> {
     files.map((file) => [file.replace(/^atoll-(\w+)-.*$/, '@atoll/$1'), join(packagesFolder, file)]),
   );
 }
+
+/** Adds the packages to a project, as the README describes. */
+export function addPackages(
+  manager: 'npm' | 'pnpm',
+  project: string,
+  from = packagesFolder,
+): Promise<string> {
+  const program = join(repositoryRoot, 'bin', 'add-packages.js');
+  return run(process.execPath, [program, manager], project, { ...process.env, ATOLL_PACKAGES: from });
+}

@@ -33,7 +33,7 @@ function applyDiff(text: string, diff: string): string {
 
 /**
  * Follows the code blocks of a tutorial. It saves or edits the file that a block names, and runs a block of `sh`. A block of `text`
- * is what the command before it prints. After a command with the comment `keeps running`, it waits for these lines in any order.
+ * is what the command before it prints. After `npm run dev`, which keeps running, it waits for these lines in any order.
  */
 export class TutorialReader {
   private readonly blocks: CodeBlock[];
@@ -95,7 +95,7 @@ export class TutorialReader {
     }
     expect(language, `the block in line ${line} is no file and no command`).toBe('sh');
     const printed = this.blocks[0]?.language === 'text' ? this.blocks.shift()!.code : '';
-    if (code.includes('# keeps running')) return this.start(code, printed);
+    if (code.includes('npm run dev')) return this.start(code, printed);
     const { output, exitCode } = this.open(code);
     expect(await exitCode, `${code}${output()}`).toBe(0);
     expect.soft(output(), code).toMatch(patternOf(printed));

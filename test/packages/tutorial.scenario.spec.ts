@@ -1,25 +1,25 @@
 /** Follows docs/start.md. The tutorial uses the default ports, and installs the latest releases of other packages. */
 import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { expect, it, onTestFinished } from 'vitest';
+import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { readText } from '../conventions/repository.js';
 import { launchChromium } from '../integration/console-browser.js';
+import { repositoryRoot } from '../paths.js';
 import { environmentWithOnlyNode, terminalEnvironment } from './only-node.js';
 import { installMillisMax, packAll, packagesFolder } from './pack-all.js';
 import { TutorialReader } from './tutorial-reader.js';
+import { withPnpm } from './with-pnpm.js';
 
 /** For anything that a tab waits for, on a busy machine. */
 const pageMillisMax = 100_000;
 
-/** An empty folder beside `atoll`, which has the packages. No folder above it has a `node_modules`. */
+/** An empty folder beside `atoll`, in a path with a space. No folder above it has a `node_modules`. */
 async function createEmptyFolder(): Promise<string> {
-  const scratch = await mkdtemp(join(tmpdir(), 'atoll-tutorial-'));
+  const scratch = await mkdtemp(join(tmpdir(), 'atoll tutorial '));
   onTestFinished(() => rm(scratch, { recursive: true, force: true }));
-  await packAll();
-  await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
-  await symlink(packagesFolder, join(scratch, 'atoll', 'dist', 'packages'));
+  await symlink(repositoryRoot, join(scratch, 'atoll'));
   await mkdir(join(scratch, 'cards'));
   return join(scratch, 'cards');
 }
@@ -53,16 +53,29 @@ async function voteDuringPartition(reader: TutorialReader, browser: Browser): Pr
   await bothShow('Votes: 5 (fresh)');
 }
 
-it(
-  'takes a reader from an empty folder to a tested service, and needs only Node until the last step',
+/** The changes that the tutorial describes for pnpm. */
+function forPnpm(tutorial: string): string {
+  return tutorial.replace(/\bnpm\b(?! init| pkg)/g, 'pnpm').replaceAll('run atoll --', 'run atoll');
+}
+
+beforeAll(async () => void (await packAll()), installMillisMax);
+
+it.for(['npm', 'pnpm'])(
+  'takes a reader with %s from an empty folder to a tested service, and needs only Node until the last step',
   { timeout: 2 * installMillisMax },
-  async (context) => {
+  async (manager, context) => {
     const browser = await launchChromium(context);
     onTestFinished(() => browser.close());
+    const tutorial = readText('docs/start.md');
+    const folder = await createEmptyFolder();
+    const withManager = async (environment: NodeJS.ProcessEnv) => ({
+      ...(manager === 'pnpm' ? await withPnpm(environment, dirname(folder)) : environment),
+      ATOLL_PACKAGES: packagesFolder,
+    });
     const reader = new TutorialReader({
-      tutorial: readText('docs/start.md'),
-      folder: await createEmptyFolder(),
-      environment: await environmentWithOnlyNode(),
+      tutorial: manager === 'pnpm' ? forPnpm(tutorial) : tutorial,
+      folder,
+      environment: await withManager(await environmentWithOnlyNode()),
     });
     onTestFinished(() => reader.interrupt());
 
@@ -72,10 +85,10 @@ it(
     await Promise.all([browser.close(), reader.interrupt()]);
 
     // A schema outside of `src` would move the output to `dist/src/main.js`.
-    await reader.start('rm -r dist && npm run build && node dist/main.js', 'The service of eu is at');
+    await reader.start(`rm -r dist && ${manager} run build && node dist/main.js`, 'The service of eu is at');
     await reader.interrupt();
 
-    reader.environment = terminalEnvironment();
+    reader.environment = await withManager(terminalEnvironment());
     await reader.followUpTo('servers: true');
     await reader.interrupt();
     await reader.followToEnd();

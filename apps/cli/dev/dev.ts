@@ -241,11 +241,7 @@ function showAddresses(addresses: Addresses, output: Output): void {
   }
 }
 
-function showSuggestions(
-  { stack }: DevRegions,
-  { output }: DevContext,
-  examples: readonly string[],
-): void {
+function showSuggestions({ stack }: DevRegions, { output }: DevContext, examples: readonly string[]): void {
   const { portBase } = stack.descriptor;
   const options = portBaseOption(portBase);
   const first = stack.regions[0]?.region ?? '';

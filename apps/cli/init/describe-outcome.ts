@@ -25,10 +25,7 @@ export function describeOutcome(request: InitRequest, outcome: InitOutcome): str
   ].join('\n');
 }
 
-function fillSteps(
-  { dir }: InitRequest,
-  { unfilled, withoutDatabase }: InitOutcome,
-): readonly Step[] {
+function fillSteps({ dir }: InitRequest, { unfilled, withoutDatabase }: InitOutcome): readonly Step[] {
   const files = Object.entries(unfilled).map(([path, values]) => `${path}: ${values.join(', ')}`);
   const [region] = Object.values(unfilled)
     .flat()
@@ -59,7 +56,8 @@ function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[
   }
   const starting = adds ? named : outcome.regions;
   const running = outcome.regions.filter((region) => !starting.includes(region));
-  const settingsOf = (region: string): string => `--settings ${quoteArgument(join(dir, region, 'settings.yaml'))}`;
+  const settingsOf = (region: string): string =>
+    `--settings ${quoteArgument(join(dir, region, 'settings.yaml'))}`;
   const build = [
     'Write the snapshot of your schema, which you commit, and build the schema:',
     `atoll schema update`,

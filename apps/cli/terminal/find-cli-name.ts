@@ -52,7 +52,9 @@ function isOnPath(program: string, started: Started): boolean {
   if (found === undefined) return false;
   if (existsSync(program) && realpathSync(found) === realpathSync(program)) return true;
   // With pnpm, and on Windows, a global command is no link, but a script that starts a package outside the project.
-  return program.includes(modules) && !isInside(program.slice(0, program.indexOf(modules) + 1), started.cwd());
+  return (
+    program.includes(modules) && !isInside(program.slice(0, program.indexOf(modules) + 1), started.cwd())
+  );
 }
 
 function isInside(folder: string, path: string): boolean {

@@ -79,7 +79,11 @@ export async function pause({ readerGone }: Output, millis: number): Promise<voi
   });
 }
 
-export function createOutput(form: OutputForm, streams: Streams, spelling: Spelling = { cliName: 'atoll' }): Output {
+export function createOutput(
+  form: OutputForm,
+  streams: Streams,
+  spelling: Spelling = { cliName: 'atoll' },
+): Output {
   const writeText = form === 'text' ? streams.out : streams.err;
   return {
     form,

@@ -13,7 +13,11 @@ it.each(['42', "'; echo other; '", '--endpoint=us=http://example.org', '$(echo o
   },
 );
 
-it.each([['my cart', '"my cart"'], ['a&calc', '<id>'], ['$(calc)', '<id>']])('writes the id %s as %s on Windows', (id, argument) => {
+it.each([
+  ['my cart', '"my cart"'],
+  ['a&calc', '<id>'],
+  ['$(calc)', '<id>'],
+])('writes the id %s as %s on Windows', (id, argument) => {
   terminal.value = { cliName: 'pnpm exec atoll', platform: 'win32' };
   expect(commandToShow({ type: 'cart', id })).toBe(`pnpm exec atoll get --everywhere -- cart ${argument}`);
 });

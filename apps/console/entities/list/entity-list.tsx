@@ -90,10 +90,7 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
         ) : (
           <>
             Region {source} has no {type} yet. Create one from your service, or with{' '}
-            <code>
-              {hint(`atoll change ${type} <id>`)}
-            </code>
-            .
+            <code>{hint(`atoll change ${type} <id>`)}</code>.
           </>
         )}
       </p>

@@ -1,0 +1,108 @@
+/**
+ * Adds the packages of `npm run pack` to the project in the working directory, while they are not published. `ATOLL_PACKAGES` names
+ * another folder of packages.
+ *
+ * The project gets copies. Its lock file has their checksums, so a later `npm run pack` would otherwise break its next install.
+ */
+import { createHash } from 'node:crypto';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join, relative, resolve, sep } from 'node:path';
+import { parseDocument } from 'yaml';
+import { root } from '../scripts/node.mjs';
+
+const packed = resolve(root, process.env.ATOLL_PACKAGES ?? 'dist/packages');
+const tarballName = /^atoll-(\w+)-.*\.tgz$/;
+const workspaceName = 'pnpm-workspace.yaml';
+
+/** The other packages are only for development. */
+const neededByServices = /^@atoll\/(nestjs|client|schema|api|core)$/;
+
+function fail(message) {
+  process.stderr.write(`error: ${message}\n`);
+  process.exit(2);
+}
+
+const readText = (path) => (existsSync(path) ? readFileSync(path, 'utf8').replace(/^\uFEFF/, '') : '');
+const readManifest = (folder) => JSON.parse(readText(join(folder, 'package.json')) || '{}');
+const tarballsIn = (folder) =>
+  (existsSync(folder) ? readdirSync(folder) : []).filter((file) => tarballName.test(file));
+const specifier = (folder, tarball) => `file:${relative(folder, tarball).replaceAll(sep, '/')}`;
+
+function findWorkspace(folder) {
+  if (existsSync(join(folder, workspaceName))) return folder;
+  return dirname(folder) === folder ? undefined : findWorkspace(dirname(folder));
+}
+
+function readWorkspace(folder) {
+  const path = join(folder, workspaceName);
+  const { pnpm, resolutions } = readManifest(folder);
+  if (Object.keys({ ...pnpm?.overrides, ...resolutions }).length > 0)
+    fail(
+      `pnpm takes overrides from one file only. Move "pnpm.overrides" and "resolutions" from package.json to "overrides" in ${path}`,
+    );
+  const settings = parseDocument(readText(path));
+  if (settings.errors.length > 0) fail(`${path}: ${settings.errors[0].message}`);
+  return { folder, settings };
+}
+
+/** Returns the name and the copy of each package. A copy is named after its content, because its version does not change. */
+function copyPackages(vendor) {
+  mkdirSync(vendor, { recursive: true });
+  for (const file of tarballsIn(vendor)) rmSync(join(vendor, file));
+  return tarballsIn(packed).map((file) => {
+    const hash = createHash('sha256')
+      .update(readFileSync(join(packed, file)))
+      .digest('hex');
+    const copy = join(vendor, file.replace(/\.tgz$/, `-${hash.slice(0, 8)}.tgz`));
+    copyFileSync(join(packed, file), copy);
+    return { name: file.replace(tarballName, '@atoll/$1'), copy };
+  });
+}
+
+function writeDependencies(project, packages) {
+  const manifest = readManifest(project);
+  for (const { name, copy } of packages) {
+    const chosen = ['dependencies', 'devDependencies'].find((section) => manifest[section]?.[name]);
+    const section = chosen ?? (neededByServices.test(name) ? 'dependencies' : 'devDependencies');
+    manifest[section] = { ...manifest[section], [name]: specifier(project, copy) };
+  }
+  const path = join(project, 'package.json');
+  const indent = /^[ \t]+/m.exec(readText(path))?.[0] ?? 2;
+  writeFileSync(path, `${JSON.stringify(manifest, null, indent)}\n`);
+}
+
+/** Without overrides, pnpm asks the registry for the packages that our packages need of each other. */
+function writeWorkspace({ folder, settings }, packages) {
+  for (const key of ['overrides', 'allowBuilds'])
+    if (!settings.get(key)) settings.set(key, settings.createNode({}));
+  for (const { name, copy } of packages) settings.setIn(['overrides', name], specifier(folder, copy));
+  // pnpm fails for an install script that is neither allowed nor denied. This one only checks a version.
+  if (settings.getIn(['allowBuilds', 'protobufjs']) !== true)
+    settings.setIn(['allowBuilds', 'protobufjs'], false);
+  writeFileSync(join(folder, workspaceName), settings.toString({ lineWidth: 0 }));
+}
+
+const project = process.cwd();
+const manager = process.argv.slice(2).join(' ');
+if (manager !== 'npm' && manager !== 'pnpm')
+  fail('name your package manager as the only argument: npm or pnpm');
+if (project === root) fail("run this command in your own project, not in Atoll's repository");
+if (!existsSync('package.json')) fail(`${project} has no package.json. Run \`npm init -y\` first`);
+if (tarballsIn(packed).length === 0) fail(`${packed} has no packages. Run \`npm run pack\` in ${root} first`);
+
+const workspace = manager === 'pnpm' ? readWorkspace(findWorkspace(project) ?? project) : undefined;
+const vendor = join(workspace?.folder ?? project, 'vendor', 'atoll');
+const packages = copyPackages(vendor);
+writeDependencies(project, packages);
+if (workspace !== undefined) writeWorkspace(workspace, packages);
+const changed = workspace === undefined ? 'package.json' : `package.json and ${workspaceName}`;
+console.log(`Copied ${packages.length} packages to ${vendor}, and added them to ${changed}.`);
+console.log(`Commit these files, after you have run: ${manager} install`);
