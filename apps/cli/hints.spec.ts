@@ -31,9 +31,9 @@ async function atoll(...args: readonly string[]): Promise<string> {
 }
 
 it("spells the commands in a region's errors and status as the CLI was called", async () => {
-  expect(await atoll('escrow', 'revoke', '--from', 'eu', '--database-is-destroyed', ...endpoint)).toMatch(
-    /^error: .*run '?pnpm exec atoll (escrow drain|region remove)/,
-  );
+  expect(
+    await atoll('escrow', 'revoke', '--from', 'eu', '--database-is-destroyed', '--apply', ...endpoint),
+  ).toMatch(/^error: .*run '?pnpm exec atoll (escrow drain|region remove)/);
   expect(await atoll('escrow', 'drain', '--region', 'us', '--to', 'eu', '--apply', ...endpoint)).toContain(
     'pnpm exec atoll escrow resume',
   );

@@ -107,7 +107,7 @@ export async function startDevStack(flags: StackFlags, parts: StartParts): Promi
     const isMissing =
       error instanceof DevStackError && ['program_missing', 'download_failed'].includes(error.code);
     if (flags.servers === true || !isMissing) throw error;
-    parts.output.say(`\n${messageOf(error)}\n\nWithout Postgres and Kafka, the regions run in memory.\n`);
+    parts.output.hint(`\n${messageOf(error)}\n\nWithout Postgres and Kafka, the regions run in memory.\n`);
     return startInMemory(flags, parts);
   }
 }

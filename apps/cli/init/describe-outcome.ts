@@ -60,7 +60,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[
     `--settings ${quoteArgument(join(dir, region, 'settings.yaml'))}`;
   const build = [
     'Write the snapshot of your schema, which you commit, and build the schema:',
-    `atoll schema update`,
+    'atoll schema update',
     ...starting.map((region) => `atoll build --out ${quoteArgument(join(dir, region, 'atoll.config.js'))}`),
   ];
   const check = [

@@ -2,7 +2,7 @@ import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, delimiter, isAbsolute, join, relative, sep } from 'node:path';
 import { quoteArgument } from './spelling.js';
 
-type Started = Pick<NodeJS.Process, 'env' | 'cwd' | 'execArgv'>;
+type Started = Pick<NodeJS.Process, 'env' | 'cwd' | 'execArgv' | 'platform'>;
 
 const modules = `${sep}node_modules${sep}`;
 
@@ -14,7 +14,7 @@ const modules = `${sep}node_modules${sep}`;
 export function findCliName(program: string, started: Started = process): string {
   const { env, execArgv } = started;
   const [manager] = /^(npm|pnpm|yarn)(?=\/)/.exec(env['npm_config_user_agent'] ?? '') ?? [];
-  if (manager !== undefined && program.includes(modules)) return nameWithManager(manager, env);
+  if (manager !== undefined && program.includes(modules)) return nameWithManager(manager, started);
   if (isOnPath(program, started)) return 'atoll';
   const folder = started.cwd();
   const path = (isInside(folder, program) ? relative(folder, program) : program).replaceAll(sep, '/');
@@ -26,9 +26,12 @@ export function findCliName(program: string, started: Started = process): string
   return ['node', ...options, path].map((word) => quoteArgument(word)).join(' ');
 }
 
-function nameWithManager(manager: string, env: NodeJS.ProcessEnv): string {
+function nameWithManager(manager: string, { env, platform }: Started): string {
   const script = env['npm_command'] === 'exec' ? undefined : findScript(env['npm_package_json']);
-  if (manager === 'npm') return script === undefined ? 'npx --no -- atoll' : `npm run ${script} --`;
+  // Without it, PowerShell starts a script that can lose the `--`.
+  const suffix = platform === 'win32' ? '.cmd' : '';
+  if (manager === 'npm')
+    return script === undefined ? `npx${suffix} --no -- atoll` : `npm${suffix} run ${script} --`;
   if (script !== undefined) return `${manager} run ${script}`;
   return manager === 'pnpm' ? 'pnpm exec atoll' : 'yarn atoll';
 }

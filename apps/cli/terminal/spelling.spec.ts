@@ -40,6 +40,7 @@ describe('the name of the CLI', () => {
   writeFileSync(join(home, 'atoll'), '');
   writeFileSync(join(project, 'package.json'), '{ "scripts": { "atoll": "atoll dev", "cli": "atoll" } }');
   const installed = 'node_modules/@atoll/cli/bin/atoll.js';
+  const linux = { cwd: () => project, execArgv: [], platform: 'linux' as const };
   const by = (manager: string, command: string, folder = project) => ({
     npm_config_user_agent: `${manager}/11.0.0 node/v22.22.0`,
     npm_command: command,
@@ -58,11 +59,16 @@ describe('the name of the CLI', () => {
     ['atoll', '../atoll', { PATH: home }],
     ['atoll', `../global/${installed}`, { PATH: home }],
   ])('is %s for %s', (name, program, env) => {
-    expect(findCliName(join(project, program), { env, cwd: () => project, execArgv: [] })).toBe(name);
+    expect(findCliName(join(project, program), { env, ...linux })).toBe(name);
+  });
+
+  it('is the batch file of npm on Windows', () => {
+    const started = { ...linux, env: by('npm', 'run'), platform: 'win32' as const };
+    expect(findCliName(join(project, installed), started)).toBe('npm.cmd run cli --');
   });
 
   it('keeps the environment file, and quotes the path', () => {
-    const started = { env: {}, cwd: () => project, execArgv: ['--inspect', '--env-file', '.env'] };
+    const started = { ...linux, env: {}, execArgv: ['--inspect', '--env-file', '.env'] };
     expect(findCliName(join(home, 'atoll.js'), started)).toMatch(
       /^node --env-file \.env (['"]).*atoll name \w+\/atoll\.js\1$/,
     );
