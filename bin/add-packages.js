@@ -1,19 +1,11 @@
 /**
  * Adds the packages of `npm run pack` to the project in the working directory, while they are not published. `ATOLL_PACKAGES` names
- * another folder of packages.
+ * another folder of packages, absolute or relative to this repository.
  *
  * The project gets copies. Its lock file has their checksums, so a later `npm run pack` would otherwise break its next install.
  */
 import { createHash } from 'node:crypto';
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { parseDocument } from 'yaml';
 import { root } from '../scripts/node.mjs';
@@ -55,14 +47,13 @@ function readWorkspace(folder) {
 
 /** Returns the name and the copy of each package. A copy is named after its content, because its version does not change. */
 function copyPackages(vendor) {
+  const contents = tarballsIn(packed).map((file) => [file, readFileSync(join(packed, file))]);
   mkdirSync(vendor, { recursive: true });
   for (const file of tarballsIn(vendor)) rmSync(join(vendor, file));
-  return tarballsIn(packed).map((file) => {
-    const hash = createHash('sha256')
-      .update(readFileSync(join(packed, file)))
-      .digest('hex');
+  return contents.map(([file, content]) => {
+    const hash = createHash('sha256').update(content).digest('hex');
     const copy = join(vendor, file.replace(/\.tgz$/, `-${hash.slice(0, 8)}.tgz`));
-    copyFileSync(join(packed, file), copy);
+    writeFileSync(copy, content);
     return { name: file.replace(tarballName, '@atoll/$1'), copy };
   });
 }
@@ -96,6 +87,8 @@ if (manager !== 'npm' && manager !== 'pnpm')
   fail('name your package manager as the only argument: npm or pnpm');
 if (project === root) fail("run this command in your own project, not in Atoll's repository");
 if (!existsSync('package.json')) fail(`${project} has no package.json. Run \`npm init -y\` first`);
+if (manager === 'npm' && existsSync(join(findWorkspace(project) ?? project, 'pnpm-lock.yaml')))
+  fail('this project uses pnpm: it has a pnpm-lock.yaml. Run this command with the argument pnpm');
 if (tarballsIn(packed).length === 0) fail(`${packed} has no packages. Run \`npm run pack\` in ${root} first`);
 
 const workspace = manager === 'pnpm' ? readWorkspace(findWorkspace(project) ?? project) : undefined;

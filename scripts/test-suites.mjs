@@ -64,7 +64,7 @@ const serversInGate = [
   'apps/region/grpc/*',
   'test/compatibility/*',
   'test/integration/{cost-of-a-write.it,drill.scenario,new-database.it,live/browsers.scenario}.*',
-  'test/packages/install.*',
+  'test/packages/{install,add-packages}.*',
   'test/containers/two-regions.*',
 ];
 

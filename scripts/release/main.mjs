@@ -56,7 +56,7 @@ function writeChart(helm) {
   cpSync(join(root, 'LICENSE'), join(copy, 'LICENSE'));
   run(helm, ['package', copy, '--destination', folder]);
   rmSync(copy, { recursive: true });
-  // Only npm packages end in .tgz, for `npm install *.tgz`.
+  // Only npm packages end in .tgz, for `bin/add-packages.js` and the workflow.
   const chart = join(folder, `atoll-chart-${version}.tar.gz`);
   renameSync(join(folder, `atoll-${version}.tgz`), chart);
   run(helm, ['lint', chart]);

@@ -40,6 +40,7 @@ import { counter, defineAtoll, entity } from '@atoll/schema';
 export default defineAtoll({ entities: { card: entity({ fields: { votes: counter() } }) } });`;
 
 const vote = `
+import '@atoll/client/live';
 import '@atoll/nestjs';
 import { startAtoll } from '@atoll/testing';
 const atoll = await startAtoll({ regions: ['us'] });
@@ -63,7 +64,7 @@ it('installs into a project of a pnpm workspace, where each package finds only w
   expect(readFileSync(join(workspace, 'pnpm-workspace.yaml'), 'utf8')).toContain(settings);
   await shell('pnpm install; pnpm add ms', cards);
   await shell('rm -r node_modules services/cards/node_modules; pnpm install --frozen-lockfile', workspace);
-  expect(existsSync(join(workspace, 'node_modules/.pnpm/node_modules/yjs'))).toBe(false);
+  expect(existsSync(join(workspace, 'node_modules/.pnpm/node_modules/@atoll/core'))).toBe(false);
   expect(await shell('node vote.js', cards)).toContain('{"votes":1}');
 
   const build = 'pnpm exec atoll build "my types/atoll.config.ts" --out built.js';
@@ -77,6 +78,7 @@ it.each([
   ['pnpm', 'pnpm install --frozen-lockfile --prod'],
 ] as const)(
   'updates to changed packages of the same version, and %s leaves the tools out of production',
+  { tags: 'long' },
   async (manager, install) => {
     const project = createProject(`with ${manager}`, { 'package.json': '{}' });
     await addPackages(manager, project);
@@ -99,4 +101,9 @@ it('changes nothing if pnpm would ignore one of two lists of overrides', async (
   });
   await expect(addPackages('pnpm', project)).rejects.toThrow('Move "pnpm.overrides"');
   expect(globSync('*', { cwd: project })).toEqual(['package.json']);
+});
+
+it('rejects npm in a project of pnpm, which would then ask the registry', async () => {
+  const project = createProject('locked', { 'package.json': '{}', 'pnpm-lock.yaml': '' });
+  await expect(addPackages('npm', project)).rejects.toThrow('this project uses pnpm');
 });
