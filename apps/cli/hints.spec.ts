@@ -30,10 +30,8 @@ async function atoll(...args: readonly string[]): Promise<string> {
   return printed;
 }
 
-it("spells the commands in a region's errors and status as the CLI was called", async () => {
-  expect(
-    await atoll('escrow', 'revoke', '--from', 'eu', '--database-is-destroyed', '--apply', ...endpoint),
-  ).toMatch(/^error: .*run '?pnpm exec atoll (escrow drain|region remove)/);
+it("spells the commands in errors and in a region's status as the CLI was called", async () => {
+  expect(await atoll('clear', 'note', 'typo', ...endpoint)).toMatch(/^error: .*; pnpm exec atoll clear note/);
   expect(await atoll('escrow', 'drain', '--region', 'us', '--to', 'eu', '--apply', ...endpoint)).toContain(
     'pnpm exec atoll escrow resume',
   );

@@ -17,7 +17,7 @@ describe('a text', () => {
   it.each([
     'the role atoll has no login',
     'Usage: pnpm exec atoll status',
-    '/home/ann/atoll dev is missing',
+    'projects/atoll dev is missing',
     'old atoll build/schema.ts',
     "--dir 'my atoll dev (2)'",
   ])('stays as it is: %s', (text) => expect(spellCommands(text, spelling)).toBe(text));
