@@ -16,6 +16,5 @@ export async function withPnpm(environment: NodeJS.ProcessEnv, folder: string): 
     pnpm_config_registry: registry.trim(),
     pnpm_config_store_dir: join(prefix, 'store'),
     pnpm_config_hoist: 'false',
-    pnpm_config_strict_peer_dependencies: 'true',
   };
 }
