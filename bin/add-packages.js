@@ -1,3 +1,4 @@
+#!/usr/bin/env node
 /**
  * Adds the packages of `npm run pack` to the project in the working directory, while they are not published. `ATOLL_PACKAGES` names
  * another folder of packages, absolute or relative to this repository.
@@ -6,9 +7,9 @@
  */
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { parseDocument } from 'yaml';
-import { root } from '../scripts/node.mjs';
+import { root, withSlashes } from '../scripts/node.mjs';
 
 const packed = resolve(root, process.env.ATOLL_PACKAGES ?? 'dist/packages');
 const tarballName = /^atoll-(\w+)-.*\.tgz$/;
@@ -26,7 +27,7 @@ const readText = (path) => (existsSync(path) ? readFileSync(path, 'utf8').replac
 const readManifest = (folder) => JSON.parse(readText(join(folder, 'package.json')) || '{}');
 const tarballsIn = (folder) =>
   (existsSync(folder) ? readdirSync(folder) : []).filter((file) => tarballName.test(file));
-const specifier = (folder, tarball) => `file:${relative(folder, tarball).replaceAll(sep, '/')}`;
+const specifier = (folder, tarball) => `file:${withSlashes(relative(folder, tarball))}`;
 
 function findWorkspace(folder) {
   if (existsSync(join(folder, workspaceName))) return folder;

@@ -68,14 +68,14 @@ it.for(['npm', 'pnpm'])(
     onTestFinished(() => browser.close());
     const tutorial = readText('docs/start.md');
     const folder = await createEmptyFolder();
-    const withManager = async (environment: NodeJS.ProcessEnv) => ({
+    const prepare = async (environment: NodeJS.ProcessEnv) => ({
       ...(manager === 'pnpm' ? await withPnpm(environment, dirname(folder)) : environment),
       ATOLL_PACKAGES: packagesFolder,
     });
     const reader = new TutorialReader({
       tutorial: manager === 'pnpm' ? forPnpm(tutorial) : tutorial,
       folder,
-      environment: await withManager(await environmentWithOnlyNode()),
+      environment: await prepare(await environmentWithOnlyNode()),
     });
     onTestFinished(() => reader.interrupt());
 
@@ -88,7 +88,7 @@ it.for(['npm', 'pnpm'])(
     await reader.start(`rm -r dist && ${manager} run build && node dist/main.js`, 'The service of eu is at');
     await reader.interrupt();
 
-    reader.environment = await withManager(terminalEnvironment());
+    reader.environment = await prepare(terminalEnvironment());
     await reader.followUpTo('servers: true');
     await reader.interrupt();
     await reader.followToEnd();

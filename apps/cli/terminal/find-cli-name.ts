@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, delimiter, isAbsolute, join, relative, sep } from 'node:path';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { quoteArgument } from './spelling.js';
 
 type Started = Pick<NodeJS.Process, 'env' | 'cwd' | 'execArgv' | 'platform'>;
@@ -14,7 +15,7 @@ const modules = `${sep}node_modules${sep}`;
 export function findCliName(program: string, started: Started = process): string {
   const { env, execArgv } = started;
   const [manager] = /^(npm|pnpm|yarn)(?=\/)/.exec(env['npm_config_user_agent'] ?? '') ?? [];
-  if (manager !== undefined && program.includes(modules)) return nameWithManager(manager, started);
+  if (manager !== undefined && program.includes(modules)) return nameInProject(manager, started);
   if (isOnPath(program, started)) return 'atoll';
   const folder = started.cwd();
   const path = (isInside(folder, program) ? relative(folder, program) : program).replaceAll(sep, '/');
@@ -26,7 +27,7 @@ export function findCliName(program: string, started: Started = process): string
   return ['node', ...options, path].map((word) => quoteArgument(word)).join(' ');
 }
 
-function nameWithManager(manager: string, { env, platform }: Started): string {
+function nameInProject(manager: string, { env, platform }: Started): string {
   const script = env['npm_command'] === 'exec' ? undefined : findScript(env['npm_package_json']);
   // Without it, PowerShell starts a script that can lose the `--`.
   const suffix = platform === 'win32' ? '.cmd' : '';
@@ -39,7 +40,7 @@ function nameWithManager(manager: string, { env, platform }: Started): string {
 /** The script of the project that only starts the CLI. A script such as `atoll dev` cannot run other commands. */
 function findScript(manifest = ''): string | undefined {
   try {
-    const { scripts } = JSON.parse(readFileSync(manifest, 'utf8')) as { scripts?: Record<string, string> };
+    const { scripts } = parseJson(readFileSync(manifest, 'utf8')) as { scripts?: Record<string, string> };
     return Object.entries(scripts ?? {}).find(([, command]) => command === 'atoll')?.[0];
   } catch {
     // The spelling without a script works too.
