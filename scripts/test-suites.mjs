@@ -94,6 +94,7 @@ export const longParts = {
   retention: { files: ['test/integration/retention/retention.*'] },
   'power-cut': { files: ['test/integration/power-cut/**'] },
   service: { files: ['test/integration/**'] },
+  windows: { files: ['test/packages/windows/**'] },
   packages: { files: ['{test/packages,test/containers,examples}/**'] },
   'in-memory': { files: ['{libs,apps,test}/**'] },
   'drills-1': { command: drills(0) },

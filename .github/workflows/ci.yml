@@ -118,6 +118,7 @@ jobs:
           - retention
           - power-cut
           - service
+          - windows
           - packages
           - in-memory
           - drills-1

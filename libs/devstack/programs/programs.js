@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'wine'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -202,5 +202,13 @@ export const programs = {
     commands: ['lsof'],
     places: ['/usr/sbin'],
     packages: { debian: 'lsof' },
+  },
+  wine: {
+    title: 'Wine',
+    usedFor: 'runs a Windows Node in a test',
+    commands: ['wine'],
+    places: [],
+    // With the tools that add Node to it.
+    packages: { debian: 'wine binutils curl unzip zstd' },
   },
 };
