@@ -72,7 +72,8 @@ interface Queue {
 
 /** The scan of one type. The types take turns, so a large or failing one does not delay the others. */
 interface Scan {
-  readonly type: EntityType;
+  /** Only the name, because the catalog replaces a type when it gets a field. */
+  readonly type: string;
   /** The next page of the running scan: the id after which it begins, and its time (monotonic clock). */
   page: { readonly after: string; readonly dueMillis: number } | undefined;
   /** The earliest start of the next scan. */
@@ -101,7 +102,7 @@ export class Bookkeeping {
   private readonly signal = new Signal();
   private running: Promise<void> | undefined;
   /** In the order of their turns. */
-  private readonly scans: Scan[];
+  private readonly scans: Scan[] = [];
   /** No job is due before this time. */
   private nextJobMillis = Infinity;
   /** The wall clock minus the monotonic one, at its lowest since the last jump. */
@@ -115,9 +116,6 @@ export class Bookkeeping {
     this.queues = parts.tasks
       .filter(({ concurrency }) => concurrency > 0)
       .map((task) => ({ task, jobs: new Map() }));
-    this.scans = [...context.userTypes.values()]
-      .filter((type) => boundedFields(type).length > 0)
-      .map((type) => ({ type, page: undefined, nextMillis: Infinity }));
   }
 
   start(): void {
@@ -169,6 +167,11 @@ export class Bookkeeping {
 
   private scanWithin(millis: number): void {
     const dueMillis = this.context.clock.monotonicMillis() + millis;
+    // The catalog adds the types and counters of other releases while the process runs.
+    const known = new Set(this.scans.map(({ type }) => type));
+    for (const type of this.context.userTypes.values())
+      if (!known.has(type.name) && boundedFields(type).length > 0)
+        this.scans.push({ type: type.name, page: undefined, nextMillis: Infinity });
     for (const scan of this.scans) scan.nextMillis = Math.min(scan.nextMillis, dueMillis);
     this.signal.notify();
   }
@@ -254,7 +257,7 @@ export class Bookkeeping {
    * @returns false if no page was due
    */
   private async scanPage(): Promise<boolean> {
-    const { clock, log, limits, jobs } = this.context;
+    const { clock, log, limits, jobs, userTypes } = this.context;
     const scan = this.scans.find((one) => dueMillisOf(one) <= clock.monotonicMillis());
     if (!scan) return false;
     this.scans.push(...this.scans.splice(this.scans.indexOf(scan), 1));
@@ -263,10 +266,10 @@ export class Bookkeeping {
     const { type, page } = scan;
     const after = page?.after ?? '';
     const pageRows = Math.min(scanPageRows, limits.bookkeepingEntitiesMax);
-    const read = () => log.entities.listStates(type.name, after, pageRows, scanPageBytesMax);
-    const rows = await jobs.attempt('escrow scan', read, type.name);
+    const read = () => log.entities.listStates(type, after, pageRows, scanPageBytesMax);
+    const rows = await jobs.attempt('escrow scan', read, type);
     if (rows) {
-      for (const row of rows) this.scheduleStored(type, row);
+      for (const row of rows) this.scheduleStored(typeNamed(type, userTypes), row);
       const last = rows.at(-1);
       scan.page = last && { after: last.entity.id, dueMillis: clock.monotonicMillis() };
     } else {

@@ -402,6 +402,22 @@ describe('the catalog', () => {
   });
 });
 
+it('cancels an expired reservation of a strong type after a rollback has removed the type from its leader', async () => {
+  const locker = { type: 'locker', id: '1' };
+  const types = release({
+    locker: entity({ fields: { units: boundedCounter({ min: 0 }) }, consistency: 'strong' }),
+  });
+  await start({ us: types, eu: types, ap: types }, { shards: 1 });
+  await write('eu', locker, increment('units', 9));
+  await write('eu', locker, { field: 'units', op: 'reserve', by: 9, forMillis: 10_000 });
+  await world.converged();
+  await deploy('eu', old);
+  await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', false));
+  expect(await valueIn('us', locker)).toMatchObject({ units: { value: 0 } });
+  await world.clock.advance(15_000);
+  expect(await valueIn('us', locker)).toMatchObject({ units: { value: 9 } });
+});
+
 describe.each([
   ['field', note],
   ['type', { type: 'stock', id: '1' }],
