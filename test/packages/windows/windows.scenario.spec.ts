@@ -58,8 +58,8 @@ const expectNoProcess = () =>
   expect.poll(() => wine.countNodeProcesses(), { timeout: 100_000, interval: 500 }).toBe(0);
 const stackDirectories = () => wine.findFiles('users/*/AppData/Local/atoll-stacks-*/*');
 
-async function startDev(): Promise<WineProcess & { readonly portBase: string }> {
-  const dev = wine.startNode(cli, 'dev', '--port-base', '0');
+async function startDev(portBase = '0'): Promise<WineProcess & { readonly portBase: string }> {
+  const dev = wine.startNode(cli, 'dev', '--port-base', portBase);
   onTestFailed(() => void process.stderr.write(dev.output()));
   const ready = /Everything runs until .* --port-base (\d+)/;
   await expect.poll(() => dev.child.exitCode !== null || ready.test(dev.output())).toBe(true);
@@ -87,10 +87,11 @@ it('replicates a write of the CLI in `atoll dev`, and leaves nothing after `atol
   expect(stackDirectories()).toEqual([]);
 });
 
-it('leaves no process when `atoll dev` is killed', async () => {
+it('leaves no process when `atoll dev` is killed, and starts again on the same ports', async () => {
   const killed = await startDev();
   killed.child.kill('SIGKILL');
   await expectNoProcess();
+  await startDev(killed.portBase);
 });
 
 it('says that servers need WSL', async () => {
