@@ -24,7 +24,7 @@ export type RunPhase = <Result>(
 /** The latest health of the regions. */
 export interface RegionsState {
   readonly problems: readonly string[];
-  /** The most events that one region is missing of another. */
+  /** The largest number of missing events between any two regions. */
   readonly backlog: number;
 }
 
