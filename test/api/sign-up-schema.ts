@@ -11,7 +11,7 @@ export const unique = {
   secret: 's'.repeat(32),
 } as const;
 
-/** A schema of its own: a strong type would add elections and heartbeats to other tests and benchmarks. */
+/** A schema of its own: a strong type would add elections and heartbeats to other tests. */
 export default defineAtoll({
   entities: {
     user: entity({

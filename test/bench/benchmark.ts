@@ -1,13 +1,17 @@
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
 import type { Contender } from './contender.js';
+import type { LinePlot } from './line-plot.js';
 import type { LoadResult } from './load/generator.js';
 import type { Mix } from './load/mixed-load-process.js';
-import type { Plot } from './plot.js';
+import type { BarPlot } from './plot.js';
 import type { BenchServers } from './servers.js';
 import { ratioText, type Spread } from './statistics.js';
 
 /** `smoke` runs every part for a moment, to check that it works. Its figures mean nothing. */
 export type Scale = 'full' | 'smoke';
+
+/** Writes per second, or as many as the system takes. */
+export type Rate = number | 'highest';
 
 export interface BenchmarkContext {
   readonly scale: Scale;
@@ -19,11 +23,17 @@ export interface BenchmarkContext {
   readonly print: (line: string) => void;
   /** For CPU profiles of the regions' processes. */
   readonly profileDirectory?: string | undefined;
-  /** Whether Cassandra is a contender of `single-writes`. */
-  readonly hasCassandra: boolean;
-  /** The root of another checkout, which is built. It is a contender of `single-writes` and `ordinary-load`. */
+  /** Replaces parts of the plan of `latency`. */
+  readonly latency: {
+    readonly rates?: readonly Rate[];
+    /** Keys of `systems`. */
+    readonly systems?: readonly string[];
+    readonly rounds?: number;
+    readonly seconds?: number;
+  };
+  /** The root of another checkout, which is built. It is a contender of `latency` and `ordinary-load`. */
   readonly baseline: string | undefined;
-  /** Replaces parts of the plan of `ordinary-load`. `rounds` also applies to `publish-interval`. */
+  /** Replaces parts of the plan of `ordinary-load`. */
   readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
   /** Replaces the length of the phases of `overload`. */
   readonly overload: { readonly seconds?: number };
@@ -62,7 +72,7 @@ export interface BenchmarkResult {
   readonly invalidBecause?: readonly string[];
   /** Facts about this run that the figures depend on. */
   readonly notes?: readonly string[];
-  readonly plot?: Plot;
+  readonly plot?: BarPlot | LinePlot;
   /** All measurements, as plain JSON. */
   readonly figures: unknown;
 }
@@ -110,19 +120,19 @@ export type Rounds<Slices> = { readonly [Name in keyof Slices]: readonly Slices[
 
 /**
  * Measures one slice of each contender per round, and reverses the order in every second round. Whatever
- * slows the machine down for a while then affects all contenders.
+ * slows the machine down for a while then affects all contenders. Rounds count from 1.
  */
 export async function alternate<Slices extends object>(
   { progress }: BenchmarkContext,
   rounds: number,
-  measures: { readonly [Name in keyof Slices]: () => Promise<Slices[Name]> },
+  measures: { readonly [Name in keyof Slices]: (round: number) => Promise<Slices[Name]> },
 ): Promise<Rounds<Slices>> {
   const names = Object.keys(measures) as (keyof Slices & string)[];
   const slices = new Map(names.map((name) => [name, [] as unknown[]]));
   for (let round = 0; round < rounds; round += 1) {
     for (const [at, name] of (round % 2 === 0 ? names : names.toReversed()).entries()) {
       progress(`round ${round + 1} of ${rounds}, ${name}`, (round + at / names.length) / rounds);
-      slices.get(name)?.push(await measures[name]());
+      slices.get(name)?.push(await measures[name](round + 1));
     }
   }
   return Object.fromEntries(slices) as unknown as Rounds<Slices>;

@@ -3,12 +3,14 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { setPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { constants, PerformanceObserver, type NodeGCPerformanceDetail } from 'node:perf_hooks';
 import { fileURLToPath } from 'node:url';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 
-/** CPU time since the start of the process, and its resident memory. */
+/** CPU time and full garbage collections since the start of the process, and its resident memory. */
 export interface ProcessUsage {
   readonly cpuMicros: number;
+  readonly fullCollections: number;
   readonly residentBytes: number;
 }
 
@@ -94,6 +96,7 @@ export async function startContender<O extends Open>(
 
 /** The child's half of `startContender`. The process ends with its parent. */
 export function serveContender(open: Open): void {
+  const usage = trackUsage();
   let opened: Promise<Readonly<Record<string, (argument?: unknown) => unknown>>> | undefined;
   const handle = async ({ method, argument }: Request): Promise<unknown> => {
     if (method === 'usage') return usage();
@@ -121,9 +124,18 @@ export function serveContender(open: Open): void {
   });
 }
 
-function usage(): ProcessUsage {
-  const { user, system } = process.cpuUsage();
-  return { cpuMicros: user + system, residentBytes: process.memoryUsage.rss() };
+function trackUsage(): () => ProcessUsage {
+  let fullCollections = 0;
+  new PerformanceObserver((list) => {
+    for (const entry of list.getEntries()) {
+      const { detail } = entry as typeof entry & { readonly detail: NodeGCPerformanceDetail };
+      if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) fullCollections += 1;
+    }
+  }).observe({ entryTypes: ['gc'] });
+  return () => {
+    const { user, system } = process.cpuUsage();
+    return { cpuMicros: user + system, fullCollections, residentBytes: process.memoryUsage.rss() };
+  };
 }
 
 /**

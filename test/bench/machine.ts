@@ -28,11 +28,6 @@ export function loadAverage(): number {
   return Math.round((loadavg()[0] ?? 0) * 100) / 100;
 }
 
-/** Milliseconds of CLOCK_MONOTONIC, which all processes of this machine share. */
-export function sharedMillis(): number {
-  return Number(process.hrtime.bigint()) / 1e6;
-}
-
 /** Microseconds per tick in `/proc`. Linux fixes it for programs at 100 ticks per second. */
 const tickMicros = 10_000;
 

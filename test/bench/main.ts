@@ -8,53 +8,38 @@ import {
   type Benchmark,
   type BenchmarkContext,
   type BenchmarkResult,
+  type Rate,
   type Scale,
 } from './benchmark.js';
-import { capacityBenchmark } from './benchmarks/capacity.js';
 import { catchUpBenchmark, catchUpComparisons, mixDefault } from './benchmarks/catch-up.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
-import { lagBenchmark } from './benchmarks/lag.js';
-import { latencyBenchmark } from './benchmarks/latency.js';
-import { neighboursBenchmark } from './benchmarks/neighbours.js';
 import { ordinaryLoadBenchmark } from './benchmarks/ordinary-load.js';
-import { overloadBatchesBenchmark } from './benchmarks/overload-batches.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
-import { publishIntervalBenchmark } from './benchmarks/publish-interval.js';
-import { publishBenchmark } from './benchmarks/publish.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
-import { singleWritesBenchmark } from './benchmarks/single-writes.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
-import { tokensBenchmark } from './benchmarks/tokens.js';
-import { uniqueBenchmark } from './benchmarks/unique.js';
 import { writeBenchmark } from './benchmarks/write.js';
 import { growthBenchmark } from './growth/growth.js';
+import { latencyBenchmark } from './latency/latency.js';
+import { systems } from './latency/systems.js';
+import { renderLinePlot } from './line-plot.js';
 import type { Mix } from './load/mixed-load-process.js';
 import { describeMachine, loadAverage, machineCpuMicros, treeCpuMicros } from './machine.js';
-import { renderPlot } from './plot.js';
+import { renderBarPlot } from './plot.js';
 import { renderResult, renderSummary, type NamedResult } from './report.js';
 import { openServers, type BenchServers } from './servers.js';
 
 /** In the order in which they run. */
 const benchmarks: readonly Benchmark[] = [
+  latencyBenchmark,
   writeBenchmark,
-  singleWritesBenchmark,
   ordinaryLoadBenchmark,
   requestsBenchmark,
-  tokensBenchmark,
   indexesBenchmark,
-  uniqueBenchmark,
-  latencyBenchmark,
-  neighboursBenchmark,
-  capacityBenchmark,
-  lagBenchmark,
-  publishIntervalBenchmark,
   catchUpBenchmark,
   sizingBenchmark,
   overloadBenchmark,
-  overloadBatchesBenchmark,
   soakBenchmark,
-  publishBenchmark,
   growthBenchmark,
 ];
 
@@ -68,18 +53,19 @@ const usage = `usage: npm run bench -- [options]
   --driver NAME    platformatic (default) or kafkajs
   --profile DIR    write CPU profiles of the regions' processes to DIR
   --stack FILE     use the running development stack that FILE (its stack.json) describes
-  --cassandra      for single-writes: compare with Cassandra. It needs Java 17, and Maven to download it
-  --baseline DIR   for single-writes and ordinary-load: compare with the built checkout of Atoll in DIR
-  --seconds N      for overload: length of each phase (default 30)
+  --system LIST    for latency: some of atoll,floor,logical,cassandra (default: the first three).
+                   Cassandra needs Java 17, and Maven to download it
+  --baseline DIR   for latency and ordinary-load: compare with the built checkout of Atoll in DIR
+  --seconds N      for overload: length of each phase (default 30);
+                   for latency: length of each rate (default 60, or until it has 10000 samples)
   --changes N      for soak: acknowledged changes (default 2000000)
   --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000);
                    for growth: entities that it loads (default 1000000)
   --partition N    for catch-up: seconds of the network partition (default 60)
   --regions N      for catch-up and ordinary-load: 2 (default) or 3
-  --rate N         for catch-up: writes per second in each region (default 250);
-                   for ordinary-load: in one region (default 50, 250 and 1000)
-  --rounds N       for catch-up: partitions with each load (default 1); for ordinary-load and
-                   publish-interval: rounds (default 3 and 2)
+  --rate LIST      writes per second: for latency (default 80,200,370,1000,highest), for ordinary-load
+                   (default 50,250,1000), and the first one for each region of catch-up (default 250)
+  --rounds N       for latency and catch-up (default 1), and for ordinary-load (default 3)
   --compare NAME   for catch-up: only this comparison (may be repeated). disjoint: shared and disjoint keys;
                    zipf: with and without retries; one-key: the same with one key per type
   --mix LIST       for catch-up: percentages of the commands; the others overwrite a register
@@ -99,14 +85,14 @@ function readArguments() {
       driver: { type: 'string', default: 'platformatic' },
       profile: { type: 'string' },
       stack: { type: 'string' },
-      cassandra: { type: 'boolean', default: false },
+      system: { type: 'string', multiple: true },
       baseline: { type: 'string' },
       seconds: { type: 'string' },
       changes: { type: 'string' },
       entities: { type: 'string' },
       partition: { type: 'string' },
       regions: { type: 'string' },
-      rate: { type: 'string' },
+      rate: { type: 'string', multiple: true },
       rounds: { type: 'string' },
       mix: { type: 'string' },
       compare: { type: 'string', multiple: true },
@@ -123,7 +109,7 @@ function readArguments() {
   if (json !== undefined) checkWritable(dirname(resolve(json)));
   const descriptor =
     stack === undefined ? undefined : (JSON.parse(readFileSync(stack, 'utf8')) as StackDescriptor);
-  const { changes, entities, partition, regions, rate, rounds, mix, compare } = values;
+  const { changes, entities, partition, regions, rounds, mix, compare } = values;
   const soak = {
     ...(changes !== undefined && { changes: readCount('--changes', changes) }),
     ...(entities !== undefined && { entities: readCount('--entities', entities) }),
@@ -133,10 +119,14 @@ function readArguments() {
   const comparisonNames = catchUpComparisons.map(({ name }) => name);
   if (compare?.some((name) => !comparisonNames.includes(name)))
     throw new Error(`--compare: expected one of ${comparisonNames.join(', ')}, got "${compare.join(', ')}"`);
+  const rates = readList(values.rate)?.map((text): Rate =>
+    text === 'highest' ? text : readCount('--rate', text),
+  );
+  const fixedRates = rates?.filter((rate) => rate !== 'highest') ?? [];
   const catchUp = {
     ...(partition !== undefined && { partitionSeconds: readCount('--partition', partition) }),
     ...(regions !== undefined && { regions: Number(regions) }),
-    ...(rate !== undefined && { perSecond: readCount('--rate', rate) }),
+    ...(fixedRates[0] !== undefined && { perSecond: fixedRates[0] }),
     ...(entities !== undefined && { entities: readCount('--entities', entities) }),
     ...(rounds !== undefined && { rounds: readCount('--rounds', rounds) }),
     ...(mix !== undefined && { mix: readMix(mix) }),
@@ -144,12 +134,36 @@ function readArguments() {
   };
   const ordinaryLoad = {
     ...(catchUp.regions !== undefined && { regions: catchUp.regions }),
-    ...(catchUp.perSecond !== undefined && { rates: [catchUp.perSecond] }),
+    ...(fixedRates.length > 0 && { rates: fixedRates }),
     ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
   };
   const overload = values.seconds === undefined ? {} : { seconds: readCount('--seconds', values.seconds) };
+  const latency = {
+    rates,
+    systems: readList(values.system),
+    rounds: catchUp.rounds,
+    seconds: overload.seconds,
+  };
+  const unknownSystem = latency.systems?.find((key) => !Object.hasOwn(systems, key));
+  if (unknownSystem !== undefined)
+    throw new Error(`--system: expected one of ${Object.keys(systems).join(', ')}, got "${unknownSystem}"`);
   const growth = { entities: soak.entities };
-  return { ...values, driver, stack: descriptor, soak, growth, catchUp, ordinaryLoad, overload } as const;
+  return {
+    ...values,
+    driver,
+    stack: descriptor,
+    soak,
+    growth,
+    catchUp,
+    ordinaryLoad,
+    overload,
+    latency,
+  } as const;
+}
+
+/** A list has commas, or its option is repeated. */
+function readList(texts: readonly string[] | undefined): readonly string[] | undefined {
+  return texts && [...new Set(texts.flatMap((text) => text.split(',')))];
 }
 
 /** Percentages that the text leaves out keep their default. */
@@ -204,7 +218,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         soak,
         growth,
         catchUp,
-        hasCassandra: options.cassandra,
+        latency: options.latency,
         baseline: options.baseline,
         ordinaryLoad,
         overload,
@@ -276,7 +290,11 @@ async function checkOtherWork(
 function drawPlots(directory: string, results: readonly NamedResult[]): void {
   mkdirSync(directory, { recursive: true });
   for (const { name, plot } of results)
-    if (plot !== undefined) writeFileSync(join(directory, `${name}.svg`), renderPlot(plot));
+    if (plot !== undefined)
+      writeFileSync(
+        join(directory, `${name}.svg`),
+        'bars' in plot ? renderBarPlot(plot) : renderLinePlot(plot),
+      );
 }
 
 let options: ReturnType<typeof readArguments> | undefined;

@@ -1,5 +1,5 @@
 import type { BenchmarkResult, EventCosts, Slice, TableRow } from './benchmark.js';
-import { medianOf, ratioText, spreadOf, type Percentiles, type Spread } from './statistics.js';
+import { medianOf, p99SamplesMin, ratioText, spreadOf, type Percentiles, type Spread } from './statistics.js';
 
 export type NamedResult = BenchmarkResult & { readonly name: string };
 
@@ -44,15 +44,11 @@ export function latencyRow(
   slices: readonly { readonly costs?: EventCosts }[] = [],
 ): TableRow {
   const median = (of: keyof Percentiles): string => medianOf(rounds.map((one) => one[of])).toFixed(1);
-  const { low, high } = spreadOf(rounds.map(({ p99 }) => p99));
   return {
     contender,
     cells: {
       'p50 ms': median('p50'),
-      'p90 ms': median('p90'),
-      'p99 ms': median('p99'),
-      'p99 low-high': `${low.toFixed(1)}-${high.toFixed(1)}`,
-      'p99.9 ms': median('p999'),
+      'p99 ms': rounds.every(({ count }) => count >= p99SamplesMin) ? median('p99') : '',
       'max ms': Math.max(...rounds.map(({ max }) => max)).toFixed(1),
       ...costCells(slices),
     },

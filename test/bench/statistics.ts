@@ -8,6 +8,10 @@ export interface Percentiles {
   readonly max: number;
 }
 
+/** The p99 of a shorter load depends on whether it happens to meet a full garbage collection. */
+export const p99SamplesMin = 10_000;
+export const p99SecondsMin = 60;
+
 /** The distribution of a figure over the rounds of a run. */
 export interface Spread {
   readonly median: number;
@@ -53,9 +57,4 @@ export function pairedRatios(numerators: readonly number[], denominators: readon
 /** `1.02x (0.95-1.16)`: median, lowest and highest. */
 export function ratioText({ median, low, high }: Spread): string {
   return `${median.toFixed(2)}x (${low.toFixed(2)}-${high.toFixed(2)})`;
-}
-
-/** `3.1 ms (2.0-4.7)`: median, lowest and highest. */
-export function spreadText({ median, low, high }: Spread, unit = '', digits = 1): string {
-  return `${median.toFixed(digits)}${unit} (${low.toFixed(digits)}-${high.toFixed(digits)})`;
 }

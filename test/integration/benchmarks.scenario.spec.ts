@@ -1,8 +1,14 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import pg from 'pg';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import type { Measurement } from '../bench/latency/report-latency.js';
+import { bodyPrefix, numberDigits } from '../bench/load/single-writes.js';
+import { watchArrivals } from '../bench/load/watch-arrivals.js';
+import { openServers } from '../bench/servers.js';
 import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { sharedStack } from './shared-stack.js';
@@ -21,32 +27,22 @@ interface BenchReport {
 
 /** In the order of a run. */
 const allNames = [
+  'latency',
   'write',
-  'single-writes',
   'ordinary-load',
   'requests',
-  'tokens',
   'indexes',
-  'unique',
-  'latency',
-  'neighbours',
-  'capacity',
-  'lag',
-  'publish-interval',
   'catch-up',
   'sizing',
   'overload',
-  'overload-batches',
   'soak',
-  'publish',
   'growth',
 ];
 /**
  * Both sizes run each benchmark with `--smoke`. The short size runs the three that use most of the shared code: `requests`
- * has closed loops over each interface, `lag` open loops and replication, and `soak` the bundle of a region and the links.
+ * has closed loops over each interface, `latency` open loops and replication, and `soak` the bundle of a region and the links.
  */
-const names = sized({ short: ['requests', 'lag', 'soak'], full: allNames });
-const countsRejectedWrites = ['latency', 'lag', 'catch-up'];
+const names = sized({ short: ['latency', 'requests', 'soak'], full: allNames });
 const minute = 60_000;
 
 let directory: string;
@@ -98,6 +94,18 @@ function expectNoLeak({ plan, changesBetween, totals, regions }: SoakFigures): v
     );
 }
 
+function expectEachWriteTimed(figures: Readonly<Record<string, unknown>>): void {
+  expect(figures['failures']).toEqual([]);
+  const measurements = figures['measurements'] as readonly Measurement[];
+  expect(measurements.map(({ system, rate }) => `${system}, ${rate}`)).toEqual(
+    ['Atoll', 'floor', 'logical replication'].flatMap((system) => [`${system}, 50`, `${system}, highest`]),
+  );
+  for (const { system, rate, count, replication } of measurements) {
+    expect(replication?.missing, system).toBe(0);
+    if (rate !== 'highest') expect([count, replication?.lagMillis.count], system).toEqual([15, 15]);
+  }
+}
+
 describe('the benchmarks', () => {
   // One at a time: a closed loop fills both cores, and a region of another benchmark then rejects writes.
   it(
@@ -115,10 +123,10 @@ describe('the benchmarks', () => {
         expect(
           rejected.map(({ measured }) => measured),
           [name, ...notes].join('\n'),
-        ).toEqual(countsRejectedWrites.includes(name) ? ['0'] : []);
+        ).toEqual(name === 'catch-up' ? ['0'] : []);
         if (name === 'catch-up')
           expect(targets.find(({ what }) => what.startsWith('regions that differ'))?.measured).toBe('0');
-        if (name === 'publish') expect(figures['outage']).toMatchObject({ missing: 0 });
+        if (name === 'latency') expectEachWriteTimed(figures);
         if (name === 'growth')
           expect(targets.find(({ what }) => what === 'failed steps')?.measured, notes.join('\n')).toBe('0');
         if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
@@ -126,6 +134,26 @@ describe('the benchmarks', () => {
     },
     20 * minute,
   );
+
+  it('count a write as arrived only when its stalled transaction has committed', async () => {
+    const servers = await openServers(sharedStack(), () => undefined);
+    onTestFinished(() => servers.close());
+    const postgresUrl = await servers.newDatabase(servers.far);
+    const receiver = new pg.Client({ connectionString: postgresUrl });
+    await receiver.connect();
+    onTestFinished(() => receiver.end());
+    await receiver.query('create table event (body bytea)');
+    const arrived: number[] = [];
+    const watcher = await watchArrivals({ postgresUrl, table: 'event' }, (number) => arrived.push(number));
+    onTestFinished(() => watcher.end());
+
+    const body = `{"value":"${bodyPrefix}${'42'.padStart(numberDigits, '0')}99"}`;
+    await receiver.query(`begin; insert into event values ('another event'), ('${body}')`);
+    await watcher.query('select');
+    expect(arrived).toEqual([]);
+    await Promise.all([once(watcher, 'notification'), receiver.query('commit')]);
+    expect(arrived).toEqual([42]);
+  });
 
   it('reject an unknown name, and list the known ones', async () => {
     const { code, output } = await bench(['--only', 'nothing']);

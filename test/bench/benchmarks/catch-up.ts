@@ -33,12 +33,10 @@ interface Comparison {
   readonly loads: readonly [measured: LoadName, baseline: LoadName];
   /** Of the times to catch up. */
   readonly ratioMax: number;
-  /** Of the p99 of unrelated writes meanwhile. */
-  readonly p99RatioMax?: number;
 }
 
 export const catchUpComparisons: readonly Comparison[] = [
-  { name: 'disjoint', loads: ['shared keys', 'disjoint keys'], ratioMax: 1.5, p99RatioMax: 1.5 },
+  { name: 'disjoint', loads: ['shared keys', 'disjoint keys'], ratioMax: 1.5 },
   { name: 'zipf', loads: ['shared keys', 'shared keys without retries'], ratioMax: 1.3 },
   { name: 'one-key', loads: ['one key', 'one key without retries'], ratioMax: 1.3 },
 ];
@@ -125,7 +123,7 @@ export const catchUpBenchmark: Benchmark = {
       title: `network partition of ${plan.partitionSeconds} s between ${plan.regions} regions with ${perSecond} writes/s each`,
       rows: names.map((name) => rowOf(name, roundsOf(name))),
       targets: [
-        ...comparisons.flatMap((comparison) => targetsOf(comparison, roundsOf)),
+        ...comparisons.map((comparison) => targetOf(comparison, roundsOf)),
         none('writes rejected', failedWrites(all)),
         none('regions that differ at the end', otherDigests.filter((other) => other !== digest).length),
       ],
@@ -147,22 +145,13 @@ export const catchUpBenchmark: Benchmark = {
 };
 
 const secondsOf = ({ seconds }: Healing): number => seconds;
-const p99Of = ({ unrelated }: Healing): number => unrelated.latencyMillis.p99;
 
-function targetsOf(
-  { loads: [measured, baseline], ratioMax, p99RatioMax }: Comparison,
+function targetOf(
+  { loads: [measured, baseline], ratioMax }: Comparison,
   roundsOf: (name: LoadName) => readonly Healing[],
-): readonly Target[] {
-  const target = (what: string, figure: (healing: Healing) => number, most: number): Target =>
-    atMost(
-      `${what}, ${measured} / ${baseline}`,
-      pairedRatios(roundsOf(measured).map(figure), roundsOf(baseline).map(figure)),
-      most,
-    );
-  return [
-    target('time to catch up', secondsOf, ratioMax),
-    ...(p99RatioMax === undefined ? [] : [target('p99 of unrelated writes meanwhile', p99Of, p99RatioMax)]),
-  ];
+): Target {
+  const ratios = pairedRatios(roundsOf(measured).map(secondsOf), roundsOf(baseline).map(secondsOf));
+  return atMost(`time to catch up, ${measured} / ${baseline}`, ratios, ratioMax);
 }
 
 function failedWrites(rounds: readonly Healing[]): number {
@@ -177,7 +166,7 @@ function rowOf(contender: string, rounds: readonly Healing[]): TableRow {
     cells: {
       'caught up s': medianOf(rounds.map(secondsOf)).toFixed(1),
       'unrelated writes': medianOf(rounds.map(({ unrelated }) => unrelated.count)).toFixed(0),
-      'p99 ms': medianOf(rounds.map(p99Of)).toFixed(0),
+      'p50 ms': medianOf(rounds.map(({ unrelated }) => unrelated.latencyMillis.p50)).toFixed(0),
       'max ms': slowest('unrelated'),
       'other writes: max ms': slowest('mixed'),
       failed: String(failedWrites(rounds)),

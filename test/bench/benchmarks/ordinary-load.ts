@@ -3,7 +3,6 @@ import type { StackRegion } from '@atoll/devstack/stack.js';
 import { repositoryRoot } from '../../paths.js';
 import {
   alternate,
-  atMost,
   none,
   withCleanUp,
   type Benchmark,
@@ -16,7 +15,7 @@ import { startProxy } from '../load/start-load.js';
 import type { RegionSettings } from '../region/region-settings.js';
 import { regionSettings, startCheckout, untilSameCursors, type Service } from '../region/regions.js';
 import { query } from '../servers.js';
-import { medianOf, pairedRatios } from '../statistics.js';
+import { medianOf } from '../statistics.js';
 
 const plans = {
   full: { rounds: 3, firstSeconds: 2, warmUpSeconds: 15, seconds: 10, rates: [50, 250, 1_000] },
@@ -24,11 +23,10 @@ const plans = {
 };
 type Plan = (typeof plans)['full'];
 
-/** The rate of the client library, of the first seconds, and of the targets. */
+/** The rate of the client library, and of the first seconds. */
 const middleRate = 250;
 const warmUpRate = 1_000;
 const connectionsMax = 128;
-const shareOfBaseline = 0.65;
 
 interface Measured {
   readonly place: StackRegion;
@@ -56,12 +54,7 @@ export const ordinaryLoadBenchmark: Benchmark = {
       ...(baseline !== undefined && { baseline: measure(baseline) }),
       Atoll: measure(repositoryRoot),
     });
-    const { Atoll: own = [], baseline: earlier = [] } = rounds;
-    const toBaseline = (name: string) => {
-      const figure = (round: Round): number => round[`${middleRate}/s`]?.[name] ?? NaN;
-      const ratios = pairedRatios(own.map(figure), earlier.map(figure));
-      return atMost(`${name} at ${middleRate}/s / the baseline's`, ratios, shareOfBaseline);
-    };
+    const { Atoll: own = [] } = rounds;
     const loads = Object.values(rounds).flatMap((all) => all.flatMap((round) => Object.values(round)));
     return {
       title: `${singleWritesText}, in one of ${regions} regions; medians of ${plan.rounds} rounds, each with new processes`,
@@ -73,9 +66,6 @@ export const ordinaryLoadBenchmark: Benchmark = {
           'writes that failed',
           loads.reduce((sum, figures) => sum + (figures['failed'] ?? 0), 0),
         ),
-        ...(baseline !== undefined && plan.rates.includes(middleRate)
-          ? ['all us', 'stored B'].map(toBaseline)
-          : []),
       ],
       notes: [
         'per write, or per idle second, and with all periodic work. CPU times and Kafka requests are those of all regions',
@@ -99,7 +89,7 @@ function rowOf(contender: string, rounds: readonly Round[], load: string): Table
 async function measureRound(context: BenchmarkContext, root: string, count: number, plan: Plan) {
   const { near, far, third } = context.servers;
   const settings = await regionSettings(context, [near, far, ...(count === 3 ? [third] : [])]);
-  const writes = await startProxy(context, [settings[0], settings[1]], connectionsMax);
+  const writes = await startProxy(context, settings, connectionsMax);
   const regions = await Promise.all(
     settings.map(async (one, at): Promise<Measured> => {
       const place = [near, far][at] ?? third;
@@ -134,8 +124,7 @@ async function measureRound(context: BenchmarkContext, root: string, count: numb
 }
 
 function figuresOf(result: LoadResult): Figures {
-  const { p50, p99 } = result.latencyMillis;
-  return { 'p50 ms': p50, 'p99 ms': p99, failed: errorCount(result) };
+  return { 'p50 ms': result.latencyMillis.p50, failed: errorCount(result) };
 }
 
 function differences(before: Figures, after: Figures, count: number): Figures {

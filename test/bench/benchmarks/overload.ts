@@ -11,7 +11,7 @@ const plans = { full: { seconds: 30 }, smoke: { seconds: 1 } };
 
 const targets = { goodput: 0.8, p99Millis: 1_000 };
 const timesCapacity = 2;
-/** The capacity is the rate with so many writes in flight, as in `single-writes`. */
+/** The capacity is the rate with so many writes in flight, as in `latency`. */
 const inFlight = 128;
 const connectionsMax = 8_000;
 const heapMebibytes = 1_024;

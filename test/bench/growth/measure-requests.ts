@@ -112,5 +112,4 @@ async function recordReads(deployment: Deployment, name: string, send: Send): Pr
 
 function recordLatency({ record }: Deployment, name: string, { latencyMillis }: LoadResult): void {
   record(`${name}, p50 ms`, latencyMillis.p50);
-  record(`${name}, p99 ms`, latencyMillis.p99);
 }

@@ -37,8 +37,9 @@ export interface Outcome {
  *
  * @param index of the request, from 0
  * @param worker in a closed loop, which of the `inFlight` workers sends it. In an open loop, 0
+ * @param due the time from which its latency counts, on the clock of `performance.now`
  */
-export type Send = (index: number, worker: number) => Promise<Outcome | void>;
+export type Send = (index: number, worker: number, due: number) => Promise<Outcome | void>;
 
 interface Successes {
   /** Operations that succeeded. */
@@ -71,7 +72,7 @@ export async function generateLoad(load: Load, send: Send, stop?: AbortSignal): 
   const isStopped = (): boolean => exceptions.length > 0 || stop?.aborted === true;
   const request = async (index: number, worker: number, due: number): Promise<void> => {
     try {
-      recorder.record(due, (await send(index, worker)) ?? oneSuccess);
+      recorder.record(due, (await send(index, worker, due)) ?? oneSuccess);
     } catch (error) {
       exceptions.push(error);
     }

@@ -4,14 +4,13 @@ export interface HttpRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
   readonly body?: object | undefined;
   readonly mutationId?: string;
-  readonly token?: string | undefined;
 }
 
 /** Reads only the status: parsing the responses would take CPU time from the contenders. */
 export function sendHttp(
   agent: Agent,
   url: string,
-  { method, body, mutationId, token }: HttpRequest,
+  { method, body, mutationId }: HttpRequest,
 ): Promise<number> {
   const text = body === undefined ? undefined : JSON.stringify(body);
   const headers = {
@@ -20,7 +19,6 @@ export function sendHttp(
       'content-length': Buffer.byteLength(text),
     }),
     ...(mutationId !== undefined && { 'idempotency-key': mutationId }),
-    ...(token !== undefined && { authorization: `Bearer ${token}` }),
   };
   return new Promise((resolve, reject) => {
     request(url, { method, agent, headers }, (response) => {

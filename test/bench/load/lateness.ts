@@ -15,26 +15,3 @@ export function lateGenerators(
     ];
   });
 }
-
-/** Repeats slices whose generator was late, at most `repeatsMax` times in a benchmark. */
-export class SliceRepeater {
-  repeats = 0;
-
-  constructor(private readonly repeatsMax: number) {}
-
-  /** @returns the slice with the least late generator */
-  async measure<Slice extends Pick<LoadResult, 'lateMillis'>>(work: () => Promise<Slice>): Promise<Slice> {
-    let best = await work();
-    while (best.lateMillis.p99 > lateMillisMax && this.repeats < this.repeatsMax) {
-      this.repeats += 1;
-      const slice = await work();
-      if (slice.lateMillis.p99 < best.lateMillis.p99) best = slice;
-    }
-    return best;
-  }
-
-  /** For the notes of the result. */
-  describe(): string {
-    return `${this.repeats} of at most ${this.repeatsMax} slices were repeated because their load generator was late`;
-  }
-}

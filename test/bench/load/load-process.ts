@@ -9,7 +9,7 @@ export interface LoadProcessSettings extends RequestSettings {
 
 export type RequestLoad = Load & {
   readonly request: RequestName;
-  /** Operations per request, on average. At least 1, which is the default. */
+  /** Operations per request. Default: 1. */
   readonly batch?: number;
   /**
    * How documents are chosen. `zipf`, the default: by their popularity. `distinct`: the same, but no document twice in a
@@ -41,9 +41,8 @@ export function openLoadProcess(settings: LoadProcessSettings) {
   return Promise.resolve({
     async run(load: RequestLoad): Promise<LoadResult> {
       const { request, batch = 1, keys = 'zipf', url = `http://${http}`, allowsErrors = false } = load;
-      const send = (index: number) => {
-        const length = Math.floor((index + 1) * batch) - Math.floor(index * batch);
-        const ids = ranksOf(keys, length).map(documentId) as [string, ...string[]];
+      const send = () => {
+        const ids = ranksOf(keys, batch).map(documentId) as [string, ...string[]];
         return requests[request]({ ids, url });
       };
       const result = await generateLoad(load, send);

@@ -1,22 +1,27 @@
 import { Agent } from 'node:http';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { connectAtoll } from '@atoll/client';
-import { serveContender } from '../contender.js';
+import { raisePriority, serveContender } from '../contender.js';
 import type schema from '../region/entity-types.js';
+import type { Load } from './generator.js';
 import { sendHttp } from './http-request.js';
-import { singleWritesTo } from './single-writes.js';
+import { SingleWrites } from './single-writes.js';
+import { watchArrivals, type ArrivalTable } from './watch-arrivals.js';
 
 interface ProxySettings {
-  /** The name of the near region. */
   readonly region: string;
-  /** `host:port` of the HTTP servers of two regions. */
-  readonly near: string;
-  readonly far: string;
+  /** `host:port` of the region's HTTP server. */
+  readonly http: string;
   readonly connectionsMax: number;
+  /** With it, `run` also measures the lag of each write. */
+  readonly arrivals?: ArrivalTable;
+  readonly hasPriority?: boolean;
 }
 
 /** Sends single writes over HTTP as a proxy does: on a new connection whenever none is free. */
-export function openProxyProcess({ region, near, far, connectionsMax }: ProxySettings) {
+export async function openProxyProcess(settings: ProxySettings) {
+  const { region, http, connectionsMax, arrivals, hasPriority = false } = settings;
+  if (hasPriority) raisePriority();
   // With a timeout, it closes idle connections before the server does.
   const agent = new Agent({
     keepAlive: true,
@@ -24,44 +29,38 @@ export function openProxyProcess({ region, near, far, connectionsMax }: ProxySet
     maxFreeSockets: connectionsMax,
     timeout: 30_000,
   });
-  const urlOf = (address: string, id: string): string => `http://${address}/v1/entities/document/${id}`;
-  const hasArrived = async (id: string) => (await sendHttp(agent, urlOf(far, id), { method: 'GET' })) === 200;
-  const writes = singleWritesTo({
-    async write(id, value) {
-      const body = { operations: [{ field: 'body', op: 'set', value }] };
-      const status = await sendHttp(agent, `${urlOf(near, id)}/changes`, { method: 'POST', body }).catch(
-        (error: unknown) => (error as NodeJS.ErrnoException).code,
-      );
-      if (status === 200) return { count: 1 };
-      return {
-        count: 0,
-        errors: [status === errorCatalogue.overloaded.httpStatus ? 'overloaded' : String(status)],
-      };
-    },
-    hasArrived,
+  const writes = new SingleWrites(async (id, value) => {
+    const url = `http://${http}/v1/entities/document/${id}/changes`;
+    const body = { operations: [{ field: 'body', op: 'set', value }] };
+    const status = await sendHttp(agent, url, { method: 'POST', body }).catch(
+      (error: unknown) => (error as NodeJS.ErrnoException).code,
+    );
+    if (status === 200) return { count: 1 };
+    return {
+      count: 0,
+      errors: [status === errorCatalogue.overloaded.httpStatus ? 'overloaded' : String(status)],
+    };
   });
+  const watcher = arrivals && (await watchArrivals(arrivals, (number) => writes.recordArrival(number)));
   const atoll = connectAtoll<typeof schema>({
-    regions: { [region]: `http://${near}` },
+    regions: { [region]: `http://${http}` },
     nearest: region,
     direct: false,
   });
-  const ofClient = singleWritesTo({
-    async write(id, value) {
-      await atoll.session().document.change(id, { field: 'body', op: 'set', value });
-      return { count: 1 };
-    },
-    hasArrived,
+  const ofClient = new SingleWrites(async (id, value) => {
+    await atoll.session().document.change(id, { field: 'body', op: 'set', value });
+    return { count: 1 };
   });
-  return Promise.resolve({
-    ...writes,
+  return {
+    run: (load: Load) => (watcher === undefined ? writes.run(load) : writes.runAndFollow(load)),
     /** The same writes through the client library, which gives each a mutation id. */
-    runClient: ofClient.run,
-    close(): Promise<void> {
+    runClient: (load: Load) => ofClient.run(load),
+    async close(): Promise<void> {
       agent.destroy();
       atoll.close();
-      return Promise.resolve();
+      await watcher?.end();
     },
-  });
+  };
 }
 
 serveContender(openProxyProcess);

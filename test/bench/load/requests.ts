@@ -14,8 +14,6 @@ export interface RequestSettings {
   readonly grpc: string;
   /** Number of documents or orders. */
   readonly documents: number;
-  /** For the requests that begin with `HTTP`. */
-  readonly token?: string | undefined;
 }
 
 interface RequestInput {
@@ -28,10 +26,7 @@ interface RequestInput {
 export type RequestName = keyof ReturnType<typeof openRequests>['requests'];
 
 /** Each request that a benchmark can send over the network. `plain` is for the handlers without Atoll. */
-export function openRequests(
-  { region, http, grpc, documents, token }: RequestSettings,
-  nextBody: () => string,
-) {
+export function openRequests({ region, http, grpc, documents }: RequestSettings, nextBody: () => string) {
   const agent = new Agent({ keepAlive: true });
   const rpc = new GrpcTestClient(grpc);
   const batchRpc = openBatchRpc(grpc);
@@ -55,7 +50,7 @@ export function openRequests(
   const anyCustomer = () => ({ customer: customerOf(Math.floor(Math.random() * documents), documents) });
 
   const call = async (url: string, body?: object, operations = 1): Promise<Outcome> => {
-    const status = await sendHttp(agent, url, { method: body === undefined ? 'GET' : 'POST', body, token });
+    const status = await sendHttp(agent, url, { method: body === undefined ? 'GET' : 'POST', body });
     return outcomeOfAll(operations, status === 200 ? undefined : `HTTP status ${status}`);
   };
 

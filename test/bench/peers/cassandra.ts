@@ -1,4 +1,5 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,8 +7,9 @@ import { Client } from 'cassandra-driver';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { freePort } from '../../api/free-port.js';
 import { repositoryRoot } from '../../paths.js';
-import { serveContender } from '../contender.js';
-import { singleWritesTo } from '../load/single-writes.js';
+import { raisePriority, serveContender } from '../contender.js';
+import type { Load } from '../load/generator.js';
+import { SingleWrites } from '../load/single-writes.js';
 import { until } from '../region/regions.js';
 
 /** One node in each data centre. */
@@ -44,7 +46,7 @@ interface Cluster {
 }
 
 /** Cassandra in two data centres. As in Atoll, a write is flushed to the local disk before its response, and replicated later. */
-export async function openCassandra() {
+export async function openCassandra({ hasPriority }: { readonly hasPriority: boolean }) {
   const cluster = await prepareCluster();
   const [near, far] = [await startNode(cluster, 'near'), await startNode(cluster, 'far')];
   await until('the nodes of Cassandra know each other', async () => {
@@ -55,22 +57,27 @@ export async function openCassandra() {
     `create keyspace bench with replication = {'class': 'NetworkTopologyStrategy', 'near': 1, 'far': 1}`,
   );
   await near.execute('create table bench.document (id text primary key, body text)');
-  const read = (id: string) =>
-    far.execute('select id from bench.document where id = ?', [id], { prepare: true });
   await until('both nodes of Cassandra have the table', () =>
-    read('any').then(
+    far.execute('select id from bench.document limit 1').then(
       () => true,
       () => false,
     ),
   );
-  return singleWritesTo({
-    write: (id, body) =>
-      near.execute('update bench.document set body = ? where id = ?', [body, id], { prepare: true }).then(
-        () => ({ count: 1 }),
-        (error: unknown) => ({ count: 0, errors: [(error as Error).name] }),
-      ),
-    hasArrived: async (id) => (await read(id)).rowLength > 0,
-  });
+  // After the start of the nodes, which would inherit the priority.
+  if (hasPriority) raisePriority();
+  const writes = new SingleWrites((id, body) =>
+    near.execute('update bench.document set body = ? where id = ?', [body, id], { prepare: true }).then(
+      () => ({ count: 1 }),
+      (error: unknown) => ({ count: 0, errors: [(error as Error).name] }),
+    ),
+  );
+  return {
+    run: (load: Load) => writes.run(load),
+    /** Waits for the nodes to exit. Otherwise their CPU time would count as other work on the machine. */
+    async close(): Promise<void> {
+      for (const node of cluster.nodes) if (node.kill('SIGKILL')) await once(node, 'exit');
+    },
+  };
 }
 
 /** Downloads Cassandra. Its nodes and files are removed when this process ends. */

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import pg from 'pg';
-import { migrate } from '@atoll/adapters/postgres/migrate.js';
+import type pg from 'pg';
 import {
   byteaArray,
   int2Array,
@@ -43,19 +42,6 @@ export async function createPeerTables(url: string, schema: string): Promise<voi
   );
 }
 
-/** Creates Atoll's tables in a database without a region, as the templates of `createPeerTables`. */
-export async function createAtollTables(url: string): Promise<void> {
-  const client = new pg.Client({ connectionString: url });
-  await client.connect();
-  try {
-    await client.query('begin');
-    await migrate(client);
-    await client.query('commit');
-  } finally {
-    await client.end();
-  }
-}
-
 /** The settings of Atoll's own connections. */
 export const sessionSettings =
   'set synchronous_commit = on; set jit = off; set plan_cache_mode = force_generic_plan';
@@ -63,7 +49,6 @@ export const sessionSettings =
 export interface PeerRow {
   readonly seq: number;
   readonly id: string;
-  readonly event?: Buffer | undefined;
 }
 
 /**
@@ -93,22 +78,8 @@ export function peerQueries(schema: string, sizes: RowSizes) {
     insert into ${schema}.entity (shard, type, id, state, value)
     select new.shard, 'document', new.id, new.state, new.value
     from unnest($6::int2[], $7::text[], $8::bytea[], $9::bytea[]) as new (shard, id, state, value) ${upsert}`;
-  const valuesOf = ({ seq, id, event: bytes = event }: PeerRow) => [
-    seq,
-    shardOf(id),
-    id,
-    hash,
-    bytes,
-    state,
-    value,
-  ];
+  const valuesOf = ({ seq, id }: PeerRow) => [seq, shardOf(id), id, hash, event, state, value];
   return {
-    insertOne: (row: PeerRow): pg.QueryConfig => ({
-      name: 'one',
-      text: `with ${one}`,
-      values: valuesOf(row),
-    }),
-
     /** Also inserts the mutation id, by which a retried command is recognized. */
     insertRecorded(row: PeerRow): pg.QueryConfig {
       const now = Date.now();
@@ -127,7 +98,7 @@ export function peerQueries(schema: string, sizes: RowSizes) {
         int2Array(ids.map(shardOf)),
         textArray(ids),
         repeated(ids, hash),
-        byteaArray(rows.map(({ event: bytes = event }) => bytes ?? null)),
+        repeated(ids, event),
         int2Array(entities.map(shardOf)),
         textArray(entities),
         repeated(entities, state),

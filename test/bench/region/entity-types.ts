@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { addWinsMap, addWinsSet, counter, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';
+import { addWinsMap, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 
 const bodies = z.string().max(4096);
 
@@ -10,8 +10,8 @@ const orderFields = {
   placedAt: lastWriterWins(z.number()),
 };
 
-/** `document` is what most benchmarks write to. The orders are for `indexes`, the posts for `neighbours`, and the carts for `soak` and `catch-up`. */
-const schema = defineAtoll({
+/** `document` is what most benchmarks write to. The orders are for `indexes`, and the carts for `soak` and `catch-up`. */
+export default defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
     order: entity({ fields: orderFields }),
@@ -23,12 +23,5 @@ const schema = defineAtoll({
       },
     }),
     cart: entity({ fields: { lines: addWinsMap(counter()) } }),
-    post: entity({ fields: { likedBy: addWinsSet(), seenAt: addWinsMap(lastWriterWins()), body: text() } }),
   },
 });
-export default schema;
-
-/** Only for `publish`. The services of the other benchmarks publish nothing. */
-const publishedDocument = entity({ fields: schema.entities.document.fields, publish: { fields: ['body'] } });
-
-export const benchTypes = defineAtoll({ entities: { ...schema.entities, publishedDocument } }).entityTypes;

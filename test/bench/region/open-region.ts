@@ -19,7 +19,7 @@ import {
   StartSettings,
 } from '@atoll/region/injection-tokens.js';
 import { ReplicationModule } from '@atoll/region/replication/replication.module.js';
-import { benchTypes as types } from './entity-types.js';
+import schema from './entity-types.js';
 import { environmentOf, type RegionSettings } from './region-settings.js';
 
 export interface OpenRegion {
@@ -55,7 +55,7 @@ export async function openRegion(
       providers: [
         { provide: StartSettings, useValue: settings },
         { provide: ProcessHost, useValue: host },
-        { provide: DeclaredTypes, useValue: types },
+        { provide: DeclaredTypes, useValue: schema.entityTypes },
       ],
     },
     {

@@ -14,13 +14,13 @@ export interface RegionSettings {
   readonly http: string;
   readonly grpc: string;
   readonly driver: KafkaDriverName;
-  /** Absent: the default. */
-  readonly publishIntervalMillis?: number;
+  /** False on the Postgres servers of tests. */
+  readonly hasFsync: boolean;
 }
 
 /** The settings as environment variables of a region process. */
 export function environmentOf(settings: RegionSettings): Readonly<Record<string, string>> {
-  const { region, postgresUrl, kafka, peers, http, grpc, driver, publishIntervalMillis } = settings;
+  const { region, postgresUrl, kafka, peers, http, grpc, driver, hasFsync } = settings;
   const perRegion = (values: Readonly<Record<string, string | readonly string[]>>): string =>
     Object.entries(values)
       .map(([name, value]) => `${name}=${String(value)}`)
@@ -32,15 +32,13 @@ export function environmentOf(settings: RegionSettings): Readonly<Record<string,
   return {
     ATOLL_REGION: region,
     ATOLL_POSTGRES_URL: postgresUrl,
+    ...(!hasFsync && { ATOLL_TRUST_STORAGE: 'true' }),
     ATOLL_KAFKA: perRegion(kafka),
     ATOLL_KAFKA_DRIVER: driver,
     ATOLL_PEERS: perRegion(peers),
     ...keyEnvironment(region, keys),
     ATOLL_HTTP: http,
     ATOLL_GRPC: grpc,
-    ...(publishIntervalMillis !== undefined && {
-      ATOLL_PUBLISH_INTERVAL_MILLIS: String(publishIntervalMillis),
-    }),
     ATOLL_STOP_DELAY_SECONDS: '0',
     ATOLL_CONFIG: fileURLToPath(new URL('./entity-types.js', import.meta.url)),
   };

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import { compiledModule, repositoryRoot } from '../../paths.js';
@@ -30,6 +31,7 @@ export async function regionSettings<const Places extends readonly StackRegion[]
   places: Places,
   { throughLinks = false }: RegionOptions = {},
 ): Promise<{ readonly [At in keyof Places]: RegionSettings }> {
+  const { fsync } = await servers.postgresSettings();
   const suffix = randomBytes(4).toString('hex');
   const regions = await Promise.all(
     places.map(async (place) => {
@@ -56,6 +58,7 @@ export async function regionSettings<const Places extends readonly StackRegion[]
       grpc: own.grpc,
       http: await freeAddress(),
       driver,
+      hasFsync: fsync === 'on',
     };
   });
   return (await Promise.all(settings)) as { readonly [At in keyof Places]: RegionSettings };
@@ -96,7 +99,11 @@ export async function startService(
     context,
     new URL('./service-program.js', import.meta.url),
     { program, environment: { ...environmentOf(region), ATOLL_LOG_LEVEL: 'error', ...environment } },
-    [`--max-old-space-size=${heapMebibytes}`, ...profileOptions(context)],
+    [
+      `--max-old-space-size=${heapMebibytes}`,
+      ...(await collectorOptionsOf(program)),
+      ...profileOptions(context),
+    ],
   );
   const pid = await service.pid();
   const exited = service.never().catch((error: unknown) => error);
@@ -122,6 +129,13 @@ export async function startService(
       await exited;
     },
   };
+}
+
+/** A baseline must run with the options of its own version, which may have none. */
+async function collectorOptionsOf(program: string): Promise<readonly string[]> {
+  const module = new URL('../config/process-memory.js', pathToFileURL(program));
+  const { collectorOptions = [] } = (await import(module.href)) as { collectorOptions?: readonly string[] };
+  return collectorOptions;
 }
 
 const checkoutHeapMebibytes = 1_024;

@@ -18,6 +18,7 @@ export function openServiceProgram({
   void import(pathToFileURL(program).href);
   return Promise.resolve({
     pid: () => Promise.resolve(process.pid),
+    nodeOptions: () => Promise.resolve(process.execArgv),
     /** The call fails when the process exits. */
     never: () => new Promise<never>(() => undefined),
     liveMemory,
