@@ -82,6 +82,14 @@ describe('the definition of an index', () => {
     expect(declare).toThrow(message);
     expect(declare).toThrow(expect.objectContaining({ name: 'SchemaError' }));
   });
+
+  it.each([
+    ['zod', lastWriterWins(z.iso.duration().nullable())],
+    ['zod 3', lastWriterWins(z3.string().duration())],
+  ])('is not ordered by a duration of %s', (_library, pause) => {
+    const shift = entity({ fields: { pause }, indexes: { a: { orderBy: 'pause' } } });
+    expect(() => defineAtoll({ entities: { shift } })).toThrow("'pause' has durations");
+  });
 });
 
 describe('the compiler', () => {

@@ -2,7 +2,7 @@ import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { timesOf } from '@atoll/core/crdt/times-of.js';
+import { hasDurations, timesOf } from '@atoll/core/crdt/times-of.js';
 import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf, ValueOf } from './field.js';
 
@@ -173,6 +173,8 @@ function indexedField(fields: Fields, name: string, use: Use, path: string): Ind
   if (policy.mergeSiblings)
     throw invalid(`'${name}' has \`merge\`, whose result is not stored; index another field`, path);
   if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);
+  if (use === 'orderBy' && hasDurations(policy))
+    throw invalid(`'${name}' has durations, which have no order; store a number of seconds instead`, path);
   const missing = shape === 'bounded' && isObject(initial) ? initial.value : (initial ?? fallback);
   const times = timesOf(policy);
   return {

@@ -35,6 +35,7 @@ function schemaWith(time: z.ZodType<string, string>) {
       local: lastWriterWins(z.iso.datetime({ local: true })),
       clock: lastWriterWins(z.iso.time()),
       day: lastWriterWins(z.iso.date()),
+      pause: lastWriterWins(z.iso.duration()),
     },
     indexes: { local: { orderBy: 'local' }, clock: { orderBy: 'clock' }, day: { orderBy: 'day' } },
   });
@@ -241,6 +242,11 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
     const range = { gte: new Date(may) };
     for (const query of [{ range }, { filter: { [field]: range } }])
       await expect(session.shift.query(field, query)).rejects.toMatchObject({ code: 'invalid_value' });
+  });
+
+  it('rejects a bound for a duration', async () => {
+    const page = session.shift.query('day', { filter: { pause: { gte: 'PT2H' } } });
+    await expect(page).rejects.toThrow("The field 'pause' has durations");
   });
 
   it('rejects a bound for a status', async () => {

@@ -35,6 +35,12 @@ export function hasPartsOfTimes(policy: AnyPolicy): boolean {
   return (hasDays || checksAny(policy, [...days, ...timesOfDay])) && !checksAny(policy, instants);
 }
 
+/** Whether a field has ISO durations. As strings, `PT10H` is less than `PT2H`, and `P1M` has no fixed length. */
+export function hasDurations(policy: AnyPolicy): boolean {
+  if (formatsOf(policy.valueSchema?.description).includes('duration')) return true;
+  return accepts(policy, 'PT1H30M') && !accepts(policy, 'TP1H30M') && !accepts(policy, 'PT1M30H');
+}
+
 /**
  * A pipe hides the format, and zod 3 has no JSON Schema. A value schema checks a form if it accepts an example, but not with
  * 99 as its month or minute.

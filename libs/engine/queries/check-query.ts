@@ -17,7 +17,7 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { hasPartsOfTimes, timesOf } from '@atoll/core/crdt/times-of.js';
+import { hasDurations, hasPartsOfTimes, timesOf } from '@atoll/core/crdt/times-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
 
@@ -249,6 +249,12 @@ type QueriedField = Pick<IndexedField, 'name' | 'shape' | 'times'>;
 export function checkBound(type: EntityType, field: QueriedField, bound: Bound, path: string): Bound {
   const key = checkKey(type, field, bound, path);
   const policy = type.fields.get(field.name)?.policy;
+  if (policy && hasDurations(policy))
+    throw invalid(
+      'invalid_value',
+      path,
+      `The field '${field.name}' has durations, which have no order. Store a number of seconds instead.`,
+    );
   if (field.times !== 'only' && policy && toIsoTime(String(bound)) && hasPartsOfTimes(policy))
     throw invalid(
       'invalid_value',
