@@ -16,7 +16,8 @@ import {
   type StackDescriptor,
 } from './dev-stack.js';
 import { DevStackError, needsServers } from './errors.js';
-import { controlPort, isFree, portBaseDefault } from './ports.js';
+import { controlPort, isFree } from './ports.js';
+import { hasProcess } from './programs/has-process.js';
 import { listStackDirectories } from './stack-directories.js';
 
 /** The file in a stack's directory from which other processes learn its addresses. */
@@ -124,27 +125,18 @@ export function serversOf({ descriptor }: RunningStack, subject = 'this operatio
  *
  * @throws DevStackError `not_found` if there is none
  */
-export function findStack(portBase: number = portBaseDefault): RunningStack {
+export async function findStack(portBase: number): Promise<RunningStack> {
   for (const { path } of listStackDirectories().filter((directory) => directory.portBase === portBase)) {
     try {
       const descriptor = parseJson(readFileSync(join(path, descriptorFile), 'utf8')) as StackAddresses;
-      if (hasProcess(descriptor.pid)) return attachLinks(descriptor);
+      // A killed stack leaves its directory. Another process can then have its pid, or its port.
+      if (hasProcess(descriptor.pid) && !(await isFree(controlPort(portBase, 'owner'))))
+        return attachLinks(descriptor);
     } catch {
       // It is starting or stopping.
     }
   }
   throw new DevStackError('not_found', `no development stack runs with port base ${portBase}`);
-}
-
-/**
- * Like `findStack`, for a stack that may have been killed long ago. Another process can then have its pid.
- *
- * @throws DevStackError `not_found`
- */
-export async function findLiveStack(portBase: number): Promise<RunningStack> {
-  const stack = findStack(portBase);
-  if (!(await isFree(controlPort(portBase, 'owner')))) return stack;
-  throw new DevStackError('not_found', `the development stack with port base ${portBase} was killed`);
 }
 
 /** An ended process can keep its pid: in a container, often nothing collects its exit code. */
@@ -165,13 +157,4 @@ export async function stopOwner({ descriptor }: RunningStack): Promise<void> {
   }
   const deadline = performance.now() + exitMillisMax;
   while (hasProcess(descriptor.pid) && performance.now() < deadline) await sleep(10);
-}
-
-/** Signal 0 only checks the pid, on every system. */
-function hasProcess(pid: number): boolean {
-  try {
-    return process.kill(pid, 0);
-  } catch {
-    return false;
-  }
 }

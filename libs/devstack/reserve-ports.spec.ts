@@ -48,9 +48,9 @@ it('does not find a killed stack, and the next one removes its files', async () 
     regions: [],
   };
   writeDescriptor(directory, { ...descriptor, pid: process.pid });
-  expect(findStack(ports.base).descriptor).toMatchObject(descriptor);
+  expect((await findStack(ports.base)).descriptor).toMatchObject(descriptor);
   writeDescriptor(directory, { ...descriptor, pid: 2 ** 30 });
-  expect(() => findStack(ports.base)).toThrow('no development stack runs');
+  await expect(findStack(ports.base)).rejects.toThrow('no development stack runs');
   await makeStackDirectory(ports.base);
   expect(existsSync(directory)).toBe(false);
 });

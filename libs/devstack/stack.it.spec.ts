@@ -252,7 +252,7 @@ describe('a stack of two regions', () => {
     await attached.link('us', 'eu').heal();
     expect(await attached.link('us', 'eu').status()).toEqual(await stack.link('us', 'eu').status());
     await expect(attached.kill('mars', 'kafka')).rejects.toMatchObject({ code: 'not_found' });
-    expect(findStack(stack.descriptor.portBase).descriptor).toEqual(stack.descriptor);
+    expect((await findStack(stack.descriptor.portBase)).descriptor).toEqual(stack.descriptor);
   });
 
   it('does not share its ports with a second stack', async () => {

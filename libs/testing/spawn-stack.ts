@@ -25,7 +25,7 @@ export async function spawnStack(
     onProgress(line);
     lines.add(line);
   });
-  const stack = findStack(await readPortBase(child.stdout, lines));
+  const stack = await findStack(await readPortBase(child.stdout, lines));
   let isStopping = false;
   // The test itself sees only that the regions do not respond.
   child.once('close', () => {

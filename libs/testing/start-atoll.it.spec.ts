@@ -79,7 +79,7 @@ it(
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     const [url] = (await once(createInterface({ input: child.stdout }), 'line')) as [string];
-    const stack = serversOf(stackOf({ regions: { us: url } }));
+    const stack = serversOf(await stackOf({ regions: { us: url } }));
     const processes = await processesOf(stack);
     expect(processes.length).toBeGreaterThan(4);
     child.kill('SIGKILL');

@@ -19,7 +19,7 @@ export const kitOptions: StartOptions<'us' | 'eu'> = {
 };
 
 /** The development stack, by the address for the clients of its first region. */
-export const stackOf = ({ regions }: { readonly regions: { readonly us: string } }): RunningStack =>
+export const stackOf = ({ regions }: { readonly regions: { readonly us: string } }): Promise<RunningStack> =>
   findStack(Number(new URL(regions.us).port) - 30);
 
 /** What regions of the test kit do in memory and with servers alike. @param kit started with `kitOptions`. The last test resets it */
@@ -71,7 +71,7 @@ export function testKitContract(kit: () => Kit): void {
   });
 
   it('have slow links until they are healed', async () => {
-    const link = stackOf(kit()).link('us', 'eu');
+    const link = (await stackOf(kit())).link('us', 'eu');
     const state = async () => {
       const { delayMillis, bytesPerSecond } = await link.status();
       return [delayMillis['from-to'].oneWayMillis, bytesPerSecond];

@@ -130,7 +130,7 @@ it.concurrent(
       firstPort = Number(/^regions: us=.*?:(\d+)$/.exec(line)?.[1] ?? firstPort);
       if (line.endsWith('us is unreachable')) break;
     }
-    const stack = serversOf(findStack(firstPort - 10));
+    const stack = serversOf(await findStack(firstPort - 10));
     await vi.waitFor(
       async () => expect((await stack.link(fromClients, 'us').status()).cut).toBeDefined(),
       millisMax,

@@ -11,12 +11,12 @@ export const portBaseDefault = 7400;
  */
 export async function findRunningStack(portBase = portBaseDefault): Promise<RunningStack> {
   // Loaded on demand: commands for deployed regions do not need it.
-  const [{ findLiveStack }, { DevStackError }] = await Promise.all([
+  const [{ findStack }, { DevStackError }] = await Promise.all([
     import('@atoll/devstack/control.js'),
     import('@atoll/devstack/errors.js'),
   ]);
   try {
-    return await findLiveStack(portBase);
+    return await findStack(portBase);
   } catch (error) {
     if (!(error instanceof DevStackError) || error.code !== 'not_found') throw error;
     throw new CommandFailed(

@@ -9,7 +9,7 @@ import { findCondaTool } from '@atoll/devstack/programs/conda-forge.js';
 import { findProgram } from '@atoll/devstack/programs/find-programs.js';
 import { programs } from '@atoll/devstack/programs/programs.js';
 import { resolveStackOptions } from '@atoll/devstack/stack-options.js';
-import { findLiveStack } from '@atoll/devstack/control.js';
+import { findStack } from '@atoll/devstack/control.js';
 import { readNames } from '../commands/invocation.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -139,7 +139,7 @@ async function checkPorts(regions: readonly string[], portBase: number): Promise
 async function checkStack(portBase: number): Promise<Check> {
   const name = 'development stack';
   try {
-    const clients = (await findLiveStack(portBase)).regions.map(({ region, ports }) =>
+    const clients = (await findStack(portBase)).regions.map(({ region, ports }) =>
       createRegionClient({ region, url: `http://127.0.0.1:${ports.http}` }),
     );
     const ready = await Promise.all(clients.map((client) => client.isReady()));

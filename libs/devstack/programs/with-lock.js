@@ -1,18 +1,9 @@
 import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { hasProcess } from './has-process.js';
 
 const pollMillis = 100;
-
-/** @param {number} pid */
-function isAlive(pid) {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    return /** @type {NodeJS.ErrnoException} */ (error).code === 'EPERM';
-  }
-}
 
 /**
  * Runs work that only one process may do at a time. A lock whose process has ended is removed.
@@ -39,7 +30,7 @@ export async function withLock(lockFile, work) {
       (found) => Date.now() - found.mtimeMs,
       () => 0,
     );
-    const isAbandoned = owner > 0 ? !isAlive(owner) : age > 1000;
+    const isAbandoned = owner > 0 ? !hasProcess(owner) : age > 1000;
     if (isAbandoned) await rm(lockFile, { force: true });
     else await sleep(pollMillis);
   }

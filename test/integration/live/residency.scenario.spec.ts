@@ -55,8 +55,8 @@ async function topicsExcept(name: string, { brokers }: Deployment): Promise<stri
     .join(' ');
 }
 
-function logsOf(deployment: Deployment): string {
-  const { logDirectory } = stackOf({ regions: { us: deployment.regions.de } }).descriptor;
+async function logsOf(deployment: Deployment): Promise<string> {
+  const { logDirectory } = (await stackOf({ regions: { us: deployment.regions.de } })).descriptor;
   return readdirSync(logDirectory)
     .map((file) => readFileSync(join(logDirectory, file), 'utf8'))
     .join(' ');
@@ -162,7 +162,7 @@ it(
       for (const region of regions)
         expect(JSON.stringify(await deployment.published(region, 'account'))).toContain(prefix);
       await writeToLog(deployment, `${prefix}audit`);
-      await until(() => logsOf(deployment).includes('EraseEntity'));
+      await until(async () => (await logsOf(deployment)).includes('EraseEntity'));
     }
 
     const topics = {
@@ -172,7 +172,7 @@ it(
     const search = async (name: 'europe' | 'global', prefix: string) => ({
       tables: markersIn(prefix, await tablesOf(atoll.of[name], prefix)),
       topics: markersIn(prefix, topics[name]),
-      logs: markersIn(prefix, logsOf(atoll.of[name])),
+      logs: markersIn(prefix, await logsOf(atoll.of[name])),
       responses: markersIn(prefix, service.responses[name].join(' ')),
     });
     const everywhere = (prefix: string, places: readonly string[]) => {
