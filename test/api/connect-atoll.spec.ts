@@ -4,6 +4,7 @@ import {
   connectAtoll,
   newMutationId,
   NoResponse,
+  OutcomeUnknown,
   RequestRejected,
   type AtollClient,
   type RetryableRequest,
@@ -53,6 +54,23 @@ describe('a session', () => {
     expect(read.map(({ value }) => value?.lines)).toEqual(written.map(() => ({ tea: 1 })));
     await session.cart.read(newId());
     expect(session.token?.split(',')).toHaveLength(1);
+  });
+
+  it.each(['a write', 'a batch'])('covers %s that is stored without its acks', async (call) => {
+    const id = newId();
+    const inUs = client('us', { timeoutMillis: -1, connectMillis: 60_000 }).session();
+    const [update, options] = [{ state: 'paid' }, { acks: 'all' }] as const;
+    servers.cut();
+    const [outcome] =
+      call === 'a batch'
+        ? await inUs.batch([{ type: 'cart', id, update }], options)
+        : [await inUs.cart.update(id, update, options).catch((error: unknown) => ({ error }))];
+    expect(outcome).toMatchObject({ error: { code: 'acks_incomplete' } });
+    await doors.us.close();
+    const { cart } = client('eu').session({ token: inUs.token });
+    await expect(cart.read(id, { consistency: 'session', maxWaitMillis: 100 })).rejects.toMatchObject({
+      code: 'not_caught_up',
+    });
   });
 
   it('reaches types whose names are methods of a session', () => {
@@ -904,6 +922,50 @@ describe('taking units', () => {
     await expect(declined).rejects.toThrow('declined');
     expect(await left(tea)).toEqual([5, 5]);
     expect(await left(cup)).toEqual([10, 10]);
+  });
+
+  it.each([
+    ['that was created again before the request', true],
+    ['that the region of the retry has not received', false],
+  ])('gives back what only another region has taken, of an item %s', async (_name, wasDeleted) => {
+    const tea = wasDeleted ? await stocked(10) : newId();
+    const { stock } = client('us').session();
+    if (wasDeleted) await stock.delete(tea);
+    else servers.cut();
+    const restock = () => stock.change(tea, { field: 'units', op: 'increment', by: 1 });
+    await expect.poll(restock).toMatchObject({ changed: true });
+    if (wasDeleted) expect(await left(tea)).toEqual([1, 1]);
+    servers.cut();
+    const retried = request(newMutationId('us'));
+    const checkout = (atoll: AtollClient<Shop>, failure: Error) =>
+      atoll.session({ request: retried }).take('an order', units(tea), () => Promise.reject(failure));
+    await expect(checkout(client('us'), new OutcomeUnknown('charge', 'timeout'))).rejects.toThrow('charge');
+    const atoll = client('eu', { timeoutMillis: -1, connectMillis: 60_000 });
+    const us = regionOf(atoll, 'us');
+    const { change, writeStatus } = us;
+    // us is too busy for the spend, and then recovers. Its lookups have no time limit, because the machine may be slow.
+    us.change = () =>
+      Promise.reject(Object.assign(new NoResponse('late', false), { code: 'deadline_exceeded' }));
+    us.writeStatus = (mutationId) => {
+      us.change = change;
+      return writeStatus(mutationId);
+    };
+    await expect(checkout(atoll, new Error('declined'))).rejects.toThrow('declined');
+    servers.heal();
+    expect(await left(tea)).toEqual([1, 1]);
+  });
+
+  it('reports that units stay taken if it fails over to a region that has not received the item', async () => {
+    const tea = newId();
+    servers.cut();
+    await client('us').session().stock.change(tea, { field: 'units', op: 'increment', by: 1 });
+    const declined = client('us', { connectMillis: 60_000 })
+      .session()
+      .take('an order', units(tea), async () => {
+        await doors.us.close();
+        throw new Error('declined');
+      });
+    await expect(declined).rejects.toThrow('not all units could be given back');
   });
 
   /** Number of requests that the first region still answers. */

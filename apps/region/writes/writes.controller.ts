@@ -109,7 +109,7 @@ export class WritesController {
 
   /**
    * Submits all changes without waiting for any, so that they share commits. Changes of one entity keep their order. The session token of
-   * the response covers all writes.
+   * the response covers all stored writes, also those whose acks are incomplete.
    */
   @Operation('Batch')
   async batch(@Valid() { request, body: { changes } }: Call<'Batch'>): Promise<ResultOf<'Batch'>> {
@@ -123,7 +123,11 @@ export class WritesController {
     const attempts = await this.attemptAll(changes, (change, index) =>
       this.attemptChange(request, change, index),
     );
-    const written = attempts.flatMap((attempt) => (attempt.ok ? [attempt.outcome.after] : []));
+    const written = attempts.flatMap<WriteOutcome['after'] | string>((attempt) => {
+      if (attempt.ok) return [attempt.outcome.after];
+      const { code, session } = attempt.error;
+      return code === 'acks_incomplete' && typeof session === 'string' ? [session] : [];
+    });
     const previous = request.session === undefined ? [] : [request.session];
     const session = written.length === 0 ? request.session : this.sessions.combine([...previous, ...written]);
     const outcomes = attempts.map((attempt): BatchOutcome => {

@@ -133,7 +133,8 @@ async function sendChanges(
       }
       const deciding = decidingError(errors);
       if (deciding === undefined) return result;
-      if (result.outcomes.some(({ ok }) => ok)) context.tokens.received(undefined, result.session);
+      if (result.outcomes.some((one) => one.ok || one.error.code === 'acks_incomplete'))
+        context.tokens.received(undefined, result.session);
       throw deciding;
     });
   } catch (error) {

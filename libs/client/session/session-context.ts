@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import type { EntityRef } from '@atoll/api/types.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
+import { AtollError, incompleteWrite, invalidRequest, RequestRejected } from '../errors.js';
 import type { Failover } from '../failover.js';
 import { SeenEntities } from '../feeds/seen-entities.js';
 import { newMutationId } from '../mutation-id.js';
@@ -54,7 +54,7 @@ export interface Sender {
 /** The HTTP headers or gRPC metadata of a call to another service. */
 export type CallHeaders = { readonly 'idempotency-key': string; readonly 'atoll-session'?: string };
 
-interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
+export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
   /** The only region that can accept the request. */
   readonly onlyRegion?: string | undefined;
   /** The region of the reservation that the request confirms or cancels. */
@@ -229,15 +229,19 @@ export class SessionContext {
     this.sender ??= this.identify?.();
     this.scans.noteWrites(entities);
     const attempts = new WriteAttempts(this.canBeRetried);
+    let storedToken: string | undefined;
     try {
       const { result, syncing } = await this.send(entities[0]?.type ?? '', options, (region, call) =>
         request(region, call).catch((error: unknown) => {
           attempts.failed(region.region, error);
+          storedToken = incompleteWrite(error)?.session ?? storedToken;
           throw error;
         }),
       );
       return { ...result, syncing };
     } catch (error) {
+      // A write without its acks has taken effect, so later reads must show it.
+      this.tokens.received(undefined, storedToken);
       throw error instanceof AtollError ? attempts.errorFor(error) : error;
     }
   }

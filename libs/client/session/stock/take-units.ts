@@ -12,7 +12,7 @@ import {
   noteOf,
   otherUnits,
 } from './earlier-attempt.js';
-import type { SessionContext } from '../session-context.js';
+import type { SendOptions, SessionContext } from '../session-context.js';
 
 /** Units of a bounded counter, for example of a stock item. */
 export interface Units {
@@ -36,8 +36,13 @@ interface Part extends Units {
 
 interface Taken extends Part {
   readonly isByEarlierAttempt: boolean;
-  /** The entity's version after the spend. A region rejects the return after a delete outside of it. */
-  readonly seen: WriteResult['seen'];
+  /** A region that has the spend. */
+  readonly storedIn: string;
+  /**
+   * The entity's version after the spend. A region rejects the return after a delete outside of it. It is unknown if only a
+   * lookup has found the spend.
+   */
+  readonly seen?: WriteResult['seen'];
 }
 
 /** An error: the units were not taken. */
@@ -320,33 +325,37 @@ async function spend(
 ): Promise<Spent> {
   let taken: Taken;
   try {
-    const { replayed, seen } = await write(context, part, 'spend', part.note);
-    taken = { ...part, isByEarlierAttempt: replayed, seen };
+    const { replayed, seen, region } = await write(context, part, 'spend', part.note);
+    taken = { ...part, isByEarlierAttempt: replayed, storedIn: region, seen };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     if (!context.canBeRetried || error.retryable || isRejectedEverywhere(error)) return error;
     if (!options.holdsUnits && error.code !== 'insufficient_escrow') return error;
-    // The version of another attempt's spend is unknown here. So any delete prevents the return, which cannot oversell.
-    return findSpend(context, { ...part, isByEarlierAttempt: true, seen: {} }, options, error);
+    return findSpend(context, part, options, error);
   }
-  return taken.isByEarlierAttempt ? findSpend(context, taken, options) : taken;
+  return taken.isByEarlierAttempt ? findSpend(context, part, options, taken) : taken;
 }
 
-/** Asks all regions whether another attempt took the units. The region that rejected them may not have received that write. */
+/**
+ * Asks all regions whether another attempt took the units. The region that rejected them may not have received that write.
+ *
+ * @param own the outcome of this attempt's spend
+ */
 async function findSpend(
   context: SessionContext,
-  part: Taken,
+  part: Part,
   { holdsUnits }: SpendOptions,
-  rejection?: AtollError,
+  own: Spent,
 ): Promise<Spent> {
   const { earlier, silent } = await findWrite(context.failover, part.ids.spend);
   if (earlier !== undefined && earlier.note !== part.note)
     return new AtollError('mutation_reused', 'an earlier attempt took other units', { retryable: false });
-  if (earlier !== undefined || rejection === undefined) return part;
-  if (!holdsUnits || silent.length === 0) return rejection;
+  if (!(own instanceof AtollError)) return own;
+  if (earlier !== undefined) return { ...part, isByEarlierAttempt: true, storedIn: earlier.region };
+  if (!holdsUnits || silent.length === 0) return own;
   // An earlier attempt may have taken all units there and done the work, even if no other region has an event of it.
   const detail = `it is unknown whether an earlier attempt of the request took ${part.by} of ${part.type}/${part.id} in ${silent.join(' or ')}, which does not respond`;
-  return new AtollError('unavailable', detail, { retryable: true, cause: rejection });
+  return new AtollError('unavailable', detail, { retryable: true, cause: own });
 }
 
 /** Whether no other region can have accepted the write. The leader of a strong type names no `regions`. */
@@ -368,10 +377,7 @@ async function giveBack(
 ): Promise<unknown> {
   if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
   try {
-    for (const part of parts)
-      await write(context, part, 'return', noteOf(failure), { seen: part.seen }).catch(
-        ignore('precondition_failed'),
-      );
+    for (const part of parts) await returnPart(context, part, noteOf(failure));
     return failure;
   } catch (cause) {
     const taken = parts.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
@@ -381,10 +387,26 @@ async function giveBack(
   }
 }
 
+/** Returns the units of one counter, unless its entity was deleted after the spend. */
+async function returnPart(context: SessionContext, part: Taken, note: string): Promise<void> {
+  const refund = (options: StepOptions) =>
+    write(context, part, 'return', note, options).catch(ignore('precondition_failed'));
+  if (await refund({ seen: part.seen ?? {} })) return;
+  // The rejection proves nothing: a partitioned region may not have received the entity, and without a version, a delete
+  // before the spend counts too. So the region that has the spend decides. A replay of the spend returns its version.
+  const there = { onlyRegion: part.storedIn, isIndependent: true };
+  const seen = part.seen ?? (await write(context, part, 'spend', part.note, there)).seen;
+  await refund({ ...there, seen });
+}
+
 function ignore(code: AtollError['code']): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof AtollError) || error.code !== code) throw error;
   };
+}
+
+interface StepOptions extends Pick<SendOptions, 'onlyRegion' | 'isIndependent'> {
+  readonly seen?: Taken['seen'];
 }
 
 async function write(
@@ -392,12 +414,13 @@ async function write(
   { type, id, field, by, ids }: Part,
   step: 'spend' | 'return',
   note: string,
-  conditions?: Pick<Taken, 'seen'>,
+  { seen, ...options }: StepOptions = {},
 ): Promise<WriteResult> {
   const op = step === 'spend' ? 'spend' : 'refund';
   const ifMatch = op === 'spend' ? undefined : '*';
   const change = { operations: [{ field, op, by }], note };
-  return context.write([{ type, id }], {}, (region, call) =>
+  const conditions = seen && { seen };
+  return context.write([{ type, id }], options, (region, call) =>
     region.change({ type, id }, change, { ...call, mutationId: ids[step], ifMatch, conditions }),
   );
 }
