@@ -72,16 +72,19 @@ function openTab(service: LiveService, { store, sync }: Pick<Environment, 'store
   return live;
 }
 
-/** A confirmed value, and a queue with saved changes, a rejection, a change whose response is missing, and waiting changes. */
+/** A confirmed value, and a queue with saved changes, rejections, a change whose response is missing, and waiting changes. */
 const browser = new Fixture('browser.json', async () => {
   const { service } = await startService(onlyItems);
   const store = createMemoryStore();
   const requests: SyncRequest[] = [];
+  const invalidTitle = 5 as never;
   const unanswered = Promise.withResolvers<void>();
   const live = openTab(service, {
     store,
     sync(request) {
-      const fields = request.changes.flatMap(({ operations }) => operations.map(({ field }) => field));
+      const operations = request.changes.flatMap((change) => change.operations);
+      if (operations.some(({ value }) => value === invalidTitle)) return service.sync(caller, request);
+      const fields = operations.map(({ field }) => field);
       if (fields.length > 0) requests.push(request);
       if (!fields.includes(like.field)) return service.sync(caller, request);
       unanswered.resolve();
@@ -89,6 +92,8 @@ const browser = new Fixture('browser.json', async () => {
     },
   });
   const item = live.item('1');
+  item.update({ title: 'before the first read' });
+  await item.saved();
   const body = liveText(item, 'body');
   body.subscribe(() => undefined);
   await expect.poll(() => body.current().state).toBe('fresh');
@@ -98,12 +103,14 @@ const browser = new Fixture('browser.json', async () => {
   await item.saved();
   item.delete();
   await item.saved();
-  item.change(like);
+  item.update({ title: invalidTitle, views: { increment: 1 } });
+  item.update({ title: 'after a rejection', likes: { increment: 1 } });
   await unanswered.promise;
   item.update({ slot: 'noon', tags: { add: ['red'] }, lines: { at: { tea: { increment: 2 } } } });
   body.current().text.insert(5, ', typed offline');
-  await expect.poll(async () => (await store.readAll())[0]?.changes.length).toBe(5);
+  await expect.poll(async () => (await store.readAll())[0]?.changes.length).toBe(6);
   const value = {
+    title: 'after a rejection',
     likes: 1,
     views: 1,
     slot: 'noon',
@@ -142,6 +149,9 @@ const ids = new Fixture('derived-ids.json', async () => {
     claims: claims.entities.map(({ id }) => id),
     entity: session.newId(),
     mutations: entries.map(({ mutationId }) => mutationId),
+    calls: [session, atoll.session({ request: { key, user: 'ada', content: null } })].map(
+      (one) => one.headersFor('a call')['idempotency-key'],
+    ),
     withTime: RequestIds.of({ key, user: 'ada', content: null })?.idOf('a step'),
   };
 });
@@ -163,7 +173,7 @@ describe.for(allVersions)('of protocol version %i, this build', (version) => {
       live.subscribe(() => undefined);
       await expect
         .poll(live.current, { timeout: 60_000 })
-        .toMatchObject({ pending: 0, rejections: [{ kind: 'delete' }] });
+        .toMatchObject({ pending: 0, rejections: [{ kind: 'delete' }, { kind: 'update' }] });
       expect((await atoll.session().item.read('1')).value).toMatchObject(value);
     });
   });

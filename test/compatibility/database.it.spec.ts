@@ -61,6 +61,9 @@ it.for(allVersions)(
         const { servers, us, eu, converge } = regions;
         await converge();
         for (const region of [us, eu]) expect(await readEntities(region, names)).toMatchObject(entities);
+        const range = { gte: '2026-05-01T00:00:00Z', lte: '2026-05-01T00:00:00Z' };
+        const shifts = await us.queries.query('shift', { index: 'byTime', range, limit: 1 }, wait);
+        expect(shifts.outcomes).toHaveLength(1);
         await expect
           .poll(() => JSON.stringify(servers.clusters.cluster('us').published.get('item')))
           .toContain('large');

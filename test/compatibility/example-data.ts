@@ -103,6 +103,8 @@ export async function writeExampleData({ us, eu, cut, heal }: TwoRegions) {
   for (const value of ['unread', 'later'])
     await write(us, { ...update('item/unread', { field: 'title', op: 'set', value }), observed: new Map() });
 
+  await write(us, update('shift/1', { field: 'at', op: 'set', value: '2026-05-01T02:00:00+02:00' }));
+
   const { session } = await write(us, update('visit/1', like));
   await write(us, { ...update('item/causal', like), session, consistency: 'causal' });
   await Promise.all([1, 2, 3].map(() => write(us, update('seat/1', like))));

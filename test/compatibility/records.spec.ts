@@ -11,13 +11,15 @@ import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { readHeartbeatRecord } from '@atoll/engine/anti-entropy/heartbeat-sender.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
+import { backgroundState } from '@atoll/engine/verification/background-verification.js';
+import { storedResults } from '@atoll/engine/verification/stored-results.js';
 import * as schemaExports from '@atoll/schema';
 import { injectRecord } from '../simulation/harness/cluster-faults.js';
 import { testHashing } from '../simulation/harness/memory-auth.js';
 import type { ClusterRecord } from '@atoll/adapters/memory/memory-clusters.js';
 import { MemoryWorld } from '../simulation/harness/memory-world.js';
 import { annotatedCommand, byTag, readEntities, wait, writeExampleData } from './example-data.js';
-import { fullEvent } from './example-messages.js';
+import { fullEvent, vector } from './example-messages.js';
 import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
 import { authOf, regions } from './keys.js';
 import schema from './schema.js';
@@ -93,6 +95,32 @@ const kafka = new Fixture('kafka-and-tokens.json', async () => {
 
 const event = new Fixture('event.json', () => encodeEvent(fullEvent));
 
+/** A region drops these records if it cannot read them. It would forget its findings, and check its whole log again. */
+const verification = new Fixture('verification.json', () => {
+  const [actor, from] = ['us~1', { shard: 0, actor: 'eu~1', seq: 2 }];
+  const ended = { endedMillis: 1, isComplete: true };
+  const entity = { type: 'item', id: '1' };
+  const positions = [
+    { kind: 'findings', after: 'us item/1' },
+    { kind: 'new-events', from },
+    { kind: 'entities', type: 'item', from: '1', examined: '2' },
+  ] as const;
+  return {
+    results: storedResults.encode({
+      actor,
+      last: { ...ended, isDeep: true, entities: 2, findings: 1 },
+      completeMillis: 1,
+      version: 1,
+      findings: [{ region: 'us', entity, event: 'eu~1:0:2', cause: 'log', version: 1 }],
+    }),
+    states: positions.map((position) => {
+      const run = { position, entities: 2, named: ['h'], isComplete: true };
+      const active = { run, beganMillis: 2, upTo: [vector], skipsSinceMillis: 3 };
+      return backgroundState.encode({ actor, checked: [vector], previous: ended, active });
+    }),
+  };
+});
+
 const stored = new Fixture('migrations.json', () => ({
   storedFormat,
   steps: migrations.map((step) => `${step.number}: ${recordedName(step)}`),
@@ -142,6 +170,10 @@ describe('this build', () => {
     expect(await event.produce(), advice.changed).toBe(await event.read());
   });
 
+  it('stores the findings and the position of a verification as its protocol version does', async () => {
+    expect(await verification.produce(), advice.changed).toEqual(await verification.read());
+  });
+
   it('has every merge policy in the schema of the fixtures', () => {
     const source = readFileSync(new URL('schema.ts', import.meta.url), 'utf8');
     const missing = Object.keys(schemaExports).filter(
@@ -162,6 +194,15 @@ describe.for(allVersions)('of protocol version %i, this build', (version) => {
     await expectReadable(() =>
       expect(JSON.parse(encodeEvent(decodeEvent(text)!))).toMatchObject(JSON.parse(text) as object),
     );
+  });
+
+  it('reads the findings and the position of a verification', async () => {
+    const recorded = await verification.read(version);
+    await expectReadable(() => {
+      const results = storedResults.encode(storedResults.decode(recorded.results));
+      const states = recorded.states.map((state) => backgroundState.encode(backgroundState.decode(state)));
+      expect({ results, states }).toMatchObject(recorded);
+    });
   });
 
   it('keeps each field of the published records', async () => {

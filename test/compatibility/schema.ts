@@ -47,6 +47,10 @@ export default defineAtoll({
     archive: entity({ fields, onDelete: 'delete-wins', historyDays: 7 }),
     visit: entity({ fields: { likes: counter() }, historyDays: 7, expires: true }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
+    shift: entity({
+      fields: { likes: counter(), at: lastWriterWins(z.iso.datetime({ offset: true })) },
+      indexes: { byTime: { orderBy: 'at' } },
+    }),
     seat: entity({ fields: { likes: counter() } }),
     draft: entity({ fields: { likes: counter(), rank: maxRegister() } }),
     memo: entity({ fields: { likes: counter() } }),

@@ -39,7 +39,7 @@ const activeRun = object({
 });
 type ActiveRun = TypeOf<typeof activeRun>;
 
-const backgroundState = object({
+export const backgroundState = object({
   /** The database that has stored the state. A clone or a restored database has another actor. */
   actor: text(200),
   /** The events that earlier runs have checked. */
