@@ -959,13 +959,13 @@ describe('taking units', () => {
     const tea = newId();
     servers.cut();
     await client('us').session().stock.change(tea, { field: 'units', op: 'increment', by: 1 });
-    const declined = client('us', { connectMillis: 60_000 })
-      .session()
-      .take('an order', units(tea), async () => {
-        await doors.us.close();
-        throw new Error('declined');
-      });
-    await expect(declined).rejects.toThrow('not all units could be given back');
+    const atoll = client('us', { connectMillis: 60_000 });
+    const declined = atoll.session().take('an order', units(tea), async () => {
+      await doors.us.close();
+      expect(await atoll.session().stock.read(tea)).toMatchObject({ region: 'eu', value: null });
+      throw new Error('declined');
+    });
+    await expect(declined).rejects.toThrow(/not all units could be given back.*declined$/);
   });
 
   /** Number of requests that the first region still answers. */
