@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import {
+  AtollError,
   connectAtoll,
   newMutationId,
   NoResponse,
@@ -12,6 +13,7 @@ import {
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { ManualClock } from '../simulation/harness/manual-clock.js';
+import { MemoryApiServers } from './memory-api-servers.js';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
@@ -966,6 +968,50 @@ describe('taking units', () => {
       throw new Error('declined');
     });
     await expect(declined).rejects.toThrow(/not all units could be given back.*declined$/);
+  });
+
+  it('reports that units stay taken if the region of the retry has stored the spend, but cannot apply it', async () => {
+    const three = await MemoryApiServers.started([], { ap: apiSchema });
+    onTestFinished(() => three.stop());
+    const clientOf = async (region: string) => {
+      const regions = { [region]: (await three.listen(region)).base };
+      const atoll = connectAtoll<Shop>({ regions, nearest: region, timeoutMillis: 1_000 });
+      onTestFinished(() => atoll.close());
+      return atoll;
+    };
+    const [us, eu, ap] = [await clientOf('us'), await clientOf('eu'), await clientOf('ap')];
+    // eu receives the events of us. They depend on an event of ap, which eu can neither receive nor fetch.
+    three.links.cut('ap', 'eu');
+    three.links.cut('eu', 'us');
+    const inAp = ap.session();
+    await inAp.stock.update('tea', { name: 'Tea' });
+    const restock = { field: 'units', op: 'increment', by: 1 } as const;
+    await us.session({ token: inAp.token }).stock.change('tea', restock);
+    const retried = request(newMutationId('us'));
+    const checkout = (atoll: AtollClient<Shop>, failure: Error) =>
+      atoll.session({ request: retried }).take('an order', units('tea'), () => Promise.reject(failure));
+    await expect(checkout(us, new OutcomeUnknown('charge', 'timeout'))).rejects.toThrow('charge');
+    const pendingInEu = () => three.databases.get('eu')!.shards.flatMap(({ unapplied }) => [...unapplied]);
+    await expect.poll(pendingInEu).toHaveLength(2);
+    await expect(checkout(eu, new Error('declined'))).rejects.toThrow('not all units could be given back');
+  });
+
+  it('gives the other units back if those of one item cannot be returned, and names only that item', async () => {
+    const [tea, cup] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
+    const atoll = client('us');
+    const us = regionOf(atoll, 'us');
+    const { change } = us;
+    const declined = atoll.session().take('an order', units(tea, cup), () => {
+      const damaged = new AtollError('entity_quarantined', 'damaged', { retryable: false });
+      us.change = (entity, ...rest) =>
+        entity.id === tea ? Promise.reject(damaged) : change(entity, ...rest);
+      throw new Error('declined');
+    });
+    await expect(declined).rejects.toThrow(`not all units could be given back (1 of stock/${tea}).`);
+    expect([await left(tea), await left(cup)]).toEqual([
+      [9, 9],
+      [10, 10],
+    ]);
   });
 
   /** Number of requests that the first region still answers. */

@@ -38,12 +38,15 @@ interface Taken extends Part {
   readonly isByEarlierAttempt: boolean;
   /** A region that has the spend. */
   readonly storedIn: string;
-  /**
-   * The entity's version after the spend. A region rejects the return after a delete outside of it. It is unknown if only a
-   * lookup has found the spend.
-   */
-  readonly seen?: WriteResult['seen'];
+  /** Unknown if only a lookup has found the spend. */
+  readonly result?: SpendResult;
 }
+
+/**
+ * `seen` is the entity's version after the spend. A region rejects the return after a delete that this version does not include.
+ * With the token `session`, a region accepts or rejects the return only after it has applied the spend.
+ */
+type SpendResult = Pick<WriteResult, 'seen' | 'session'>;
 
 /** An error: the units were not taken. */
 type Spent = Taken | AtollError;
@@ -325,8 +328,8 @@ async function spend(
 ): Promise<Spent> {
   let taken: Taken;
   try {
-    const { replayed, seen, region } = await write(context, part, 'spend', part.note);
-    taken = { ...part, isByEarlierAttempt: replayed, storedIn: region, seen };
+    const result = await write(context, part, 'spend', part.note);
+    taken = { ...part, isByEarlierAttempt: result.replayed, storedIn: result.region, result };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     if (!context.canBeRetried || error.retryable || isRejectedEverywhere(error)) return error;
@@ -376,27 +379,35 @@ async function giveBack(
   failure: unknown,
 ): Promise<unknown> {
   if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
-  try {
-    for (const part of parts) await returnPart(context, part, noteOf(failure));
-    return failure;
-  } catch (cause) {
-    const taken = parts.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
-    const until = context.canBeRetried ? ' until the request is retried with the same idempotency key' : '';
-    const detail = `not all units could be given back (${taken}). They stay taken${until}. The request failed with: ${messageOf(failure)}`;
-    return new AtollError('unavailable', detail, { retryable: context.canBeRetried, cause });
+  const stillTaken = new Set(parts);
+  let cause: unknown;
+  for (const part of parts) {
+    try {
+      await returnPart(context, part, noteOf(failure));
+      stillTaken.delete(part);
+    } catch (error) {
+      cause ??= error;
+      // Return 1 must come first, and the retry returns the rest. Without a key, no retry follows.
+      if (context.canBeRetried) break;
+    }
   }
+  if (stillTaken.size === 0) return failure;
+  const taken = [...stillTaken].map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
+  const until = context.canBeRetried ? ' until the request is retried with the same idempotency key' : '';
+  const detail = `not all units could be given back (${taken}). They stay taken${until}. The request failed with: ${messageOf(failure)}`;
+  return new AtollError('unavailable', detail, { retryable: context.canBeRetried, cause });
 }
 
 /** Returns the units of one counter, unless its entity was deleted after the spend. */
 async function returnPart(context: SessionContext, part: Taken, note: string): Promise<void> {
   const refund = (options: StepOptions) =>
     write(context, part, 'return', note, options).catch(ignore('precondition_failed'));
-  if (await refund({ seen: part.seen ?? {} })) return;
-  // The rejection proves nothing: a partitioned region may not have received the entity, and without a version, a delete
-  // before the spend counts too. So the region that has the spend decides. A replay of the spend returns its version.
+  if (await refund({ seen: part.result?.seen ?? {} })) return;
+  // A region also rejects the return if it has not applied the entity's events. Without `seen`, it also rejects it after a delete
+  // that preceded the spend. So ask the region that has the spend. A replay of the spend returns its result.
   const there = { onlyRegion: part.storedIn, isIndependent: true };
-  const seen = part.seen ?? (await write(context, part, 'spend', part.note, there)).seen;
-  await refund({ ...there, seen });
+  const { seen, session } = part.result ?? (await write(context, part, 'spend', part.note, there));
+  await refund({ ...there, seen, session });
 }
 
 function ignore(code: AtollError['code']): (error: unknown) => undefined {
@@ -405,22 +416,26 @@ function ignore(code: AtollError['code']): (error: unknown) => undefined {
   };
 }
 
-interface StepOptions extends Pick<SendOptions, 'onlyRegion' | 'isIndependent'> {
-  readonly seen?: Taken['seen'];
-}
+type StepOptions = Pick<SendOptions, 'onlyRegion' | 'isIndependent'> & Partial<SpendResult>;
 
 async function write(
   context: SessionContext,
   { type, id, field, by, ids }: Part,
   step: 'spend' | 'return',
   note: string,
-  { seen, ...options }: StepOptions = {},
+  { seen, session, ...options }: StepOptions = {},
 ): Promise<WriteResult> {
   const op = step === 'spend' ? 'spend' : 'refund';
   const ifMatch = op === 'spend' ? undefined : '*';
   const change = { operations: [{ field, op, by }], note };
   const conditions = seen && { seen };
   return context.write([{ type, id }], options, (region, call) =>
-    region.change({ type, id }, change, { ...call, mutationId: ids[step], ifMatch, conditions }),
+    region.change({ type, id }, change, {
+      ...call,
+      session: session ?? call.session,
+      mutationId: ids[step],
+      ifMatch,
+      conditions,
+    }),
   );
 }
