@@ -35,8 +35,16 @@ export function hasPartsOfTimes(policy: AnyPolicy): boolean {
   return (hasDays || checksAny(policy, [...days, ...timesOfDay])) && !checksAny(policy, instants);
 }
 
+/** Cached results of `hasDurations`, which each bound of a query needs. */
+const knownDurations = new WeakMap<AnyPolicy, boolean>();
+
 /** Whether a field has ISO durations. As strings, `PT10H` is less than `PT2H`, and `P1M` has no fixed length. */
 export function hasDurations(policy: AnyPolicy): boolean {
+  if (!knownDurations.has(policy)) knownDurations.set(policy, findDurations(policy));
+  return knownDurations.get(policy) === true;
+}
+
+function findDurations(policy: AnyPolicy): boolean {
   if (formatsOf(policy.valueSchema?.description).includes('duration')) return true;
   return accepts(policy, 'PT1H30M') && !accepts(policy, 'TP1H30M') && !accepts(policy, 'PT1M30H');
 }
