@@ -428,6 +428,23 @@ create table atoll.bootstrap_snapshot (
 `;
 
 /**
+ * `ANALYZE` sorts a sample of each column, and copies about 100 of its values to `pg_statistic`. There they would outlast an erasure.
+ * No plan needs the statistics of these columns, and analyzing the events takes about a third less time without them.
+ */
+const withoutStatistics = `
+alter table atoll.event alter hash set statistics 0, alter prev set statistics 0, alter body set statistics 0,
+  alter proof set statistics 0;
+alter table atoll.mutation alter digest set statistics 0;
+alter table atoll.entity alter state set statistics 0, alter value set statistics 0, alter whole_state set statistics 0,
+  alter whole_value set statistics 0;
+alter table atoll.checkpoint alter state set statistics 0;
+alter table atoll.base_snapshot alter state set statistics 0;
+alter table atoll.index_entry alter key set statistics 0;
+alter table atoll.outbox alter body set statistics 0;
+alter table atoll.bootstrap_page alter rows set statistics 0;
+`;
+
+/**
  * Parses a stored value. `jsonb` rejects U+0000 and lone surrogates, which a faulty region can send, so they become U+FFFD.
  * Canonical JSON escapes no other surrogates. The body is bound now: a reader cannot redirect it with a `search_path`.
  */
@@ -513,6 +530,7 @@ export const databaseSchema = [
   retention,
   outbox,
   bootstrap,
+  withoutStatistics,
   parseValue,
   patched,
   views,

@@ -307,6 +307,30 @@ describe('migrations', () => {
   });
 });
 
+test('the statistics of Postgres keep no copy of stored values, which an erasure would miss', async () => {
+  const log = await open();
+  const writer = await Writer.of(log);
+  const entities = [cart('1'), cart('2')];
+  await writer.write({
+    lastSeq: 2,
+    events: entities.map((entity, index) =>
+      storedEvent({ dot: { actor: log.identity.actor, seq: index + 1 }, entity, padding: 'Ada' }),
+    ),
+    entities: entities.map((entity) => entityRow(entity, 0, '{"name":"Ada"}')),
+  });
+  await sql.query(`insert into atoll.index_entry values ('Ada', '1'), ('Ada', '2')`);
+  await sql.query('analyze atoll.event, atoll.entity, atoll.index_entry');
+  const { rows } = await sql.query<{ name: string; copies: string }>(
+    `select tablename || '.' || attname as name, concat(most_common_vals, histogram_bounds) as copies
+     from pg_stats where schemaname = 'atoll'`,
+  );
+  const columnsWith = (value: string) =>
+    rows.filter(({ copies }) => copies.includes(value)).map(({ name }) => name);
+  expect(columnsWith('cart')).toContain('entity.type');
+  expect(columnsWith(Buffer.from('{"name":"Ada"}').toString('hex'))).toEqual([]);
+  expect(rows.map(({ name }) => name).filter((name) => /\.(body|key)$/.test(name))).toEqual([]);
+});
+
 describe('SQL views', () => {
   /** Fields that are declared without a value schema. */
   const withRegisters = (type: string, ...names: string[]) =>
