@@ -109,12 +109,15 @@ export function installRequestPipeline(
   fastify.removeAllContentTypeParsers();
   fastify.addContentTypeParser('application/json', receiveBody);
   // 6. Wait until the thread has time. Probes and operators do not wait.
-  fastify.addHook('preHandler', (request: ApiRequest, _reply, done) => {
+  fastify.addHook('preHandler', (request: ApiRequest, reply: ApiReply, done) => {
     if (request.ticket === undefined) return done();
-    request.ticket.awaitTurn((waitedMillis) => {
-      request.queuedMillis = (request.queuedMillis ?? 0) + waitedMillis;
-      done();
-    }, done);
+    request.ticket.awaitTurn(
+      (waitedMillis) => {
+        request.queuedMillis = (request.queuedMillis ?? 0) + waitedMillis;
+        done();
+      },
+      (error) => reject(error, request, reply),
+    );
   });
   fastify.addHook(
     'preHandler',
