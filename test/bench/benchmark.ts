@@ -31,12 +31,12 @@ export interface BenchmarkContext {
     readonly rounds?: number;
     readonly seconds?: number;
   };
-  /** The root of another checkout, which is built. It is a contender of `latency` and `ordinary-load`. */
+  /** The root of another checkout, which is built. It is a contender of `latency`, `ordinary-load` and `overload`. */
   readonly baseline: string | undefined;
   /** Replaces parts of the plan of `ordinary-load`. */
   readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
-  /** Replaces the length of the phases of `overload`. */
-  readonly overload: { readonly seconds?: number };
+  /** Replaces parts of the plan of `overload`. */
+  readonly overload: { readonly seconds?: number; readonly rounds?: number; readonly timesCapacity?: number };
   /** Replaces the size of `growth`. */
   readonly growth: { readonly entities?: number };
   /** Replaces the size of `soak`. */

@@ -31,13 +31,27 @@ export function loadAverage(): number {
 /** Microseconds per tick in `/proc`. Linux fixes it for programs at 100 ticks per second. */
 const tickMicros = 10_000;
 
+/** The times of all cores together, in ticks; empty without `/proc`. */
+function machineTicks(): readonly string[] {
+  return (readText('/proc/stat').split('\n')[0] ?? '').split(/\s+/).slice(1);
+}
+
 /** CPU time in microseconds that the machine has used since it started; `undefined` without `/proc`. */
 export function machineCpuMicros(): number | undefined {
-  const [user, nice, system, , , irq, softIrq] = (readText('/proc/stat').split('\n')[0] ?? '')
-    .split(/\s+/)
-    .slice(1);
+  const [user, nice, system, , , irq, softIrq] = machineTicks();
   if (user === undefined) return undefined;
   return [user, nice, system, irq, softIrq].reduce((sum, ticks) => sum + Number(ticks ?? 0), 0) * tickMicros;
+}
+
+/**
+ * Starts to measure steal time: a virtual machine wants to run, but its host runs another one.
+ *
+ * @returns a function that gives the share of all cores' time since then, from 0 to 1; NaN without `/proc`
+ */
+export function watchStealTime(): () => number {
+  const stolenMicros = (): number => Number(machineTicks()[7]) * tickMicros;
+  const [began, before] = [performance.now(), stolenMicros()];
+  return () => (stolenMicros() - before) / ((performance.now() - began) * 1000 * cpus().length);
 }
 
 /**

@@ -55,9 +55,10 @@ const usage = `usage: npm run bench -- [options]
   --stack FILE     use the running development stack that FILE (its stack.json) describes
   --system LIST    for latency: some of atoll,floor,logical,cassandra (default: the first three).
                    Cassandra needs Java 17, and Maven to download it
-  --baseline DIR   for latency and ordinary-load: compare with the built checkout of Atoll in DIR
+  --baseline DIR   for latency, ordinary-load and overload: compare with the built checkout of Atoll in DIR
   --seconds N      for overload: length of each phase (default 30);
                    for latency: length of each rate (default 60, or until it has 10000 samples)
+  --times N        for overload: the load, as a multiple of the capacity (default 2)
   --changes N      for soak: acknowledged changes (default 2000000)
   --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000);
                    for growth: entities that it loads (default 1000000)
@@ -65,7 +66,7 @@ const usage = `usage: npm run bench -- [options]
   --regions N      for catch-up and ordinary-load: 2 (default) or 3
   --rate LIST      writes per second: for latency (default 80,200,370,1000,highest), for ordinary-load
                    (default 50,250,1000), and the first one for each region of catch-up (default 250)
-  --rounds N       for latency and catch-up (default 1), and for ordinary-load (default 3)
+  --rounds N       for latency, catch-up and overload (default 1), and for ordinary-load (default 3)
   --compare NAME   for catch-up: only this comparison (may be repeated). disjoint: shared and disjoint keys;
                    zipf: with and without retries; one-key: the same with one key per type
   --mix LIST       for catch-up: percentages of the commands; the others overwrite a register
@@ -88,6 +89,7 @@ function readArguments() {
       system: { type: 'string', multiple: true },
       baseline: { type: 'string' },
       seconds: { type: 'string' },
+      times: { type: 'string' },
       changes: { type: 'string' },
       entities: { type: 'string' },
       partition: { type: 'string' },
@@ -137,7 +139,11 @@ function readArguments() {
     ...(fixedRates.length > 0 && { rates: fixedRates }),
     ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
   };
-  const overload = values.seconds === undefined ? {} : { seconds: readCount('--seconds', values.seconds) };
+  const overload = {
+    ...(values.seconds !== undefined && { seconds: readCount('--seconds', values.seconds) }),
+    ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
+    ...(values.times !== undefined && { timesCapacity: readCount('--times', values.times) }),
+  };
   const latency = {
     rates,
     systems: readList(values.system),

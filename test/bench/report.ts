@@ -1,5 +1,5 @@
 import type { BenchmarkResult, EventCosts, Slice, TableRow } from './benchmark.js';
-import { medianOf, p99SamplesMin, ratioText, spreadOf, type Percentiles, type Spread } from './statistics.js';
+import { medianOf, ratioText, spreadOf, type Spread } from './statistics.js';
 
 export type NamedResult = BenchmarkResult & { readonly name: string };
 
@@ -37,24 +37,6 @@ export function costRow(contender: string, slices: readonly Slice[], ratio?: Spr
   };
 }
 
-/** Medians of the rounds, and the highest maximum. */
-export function latencyRow(
-  contender: string,
-  rounds: readonly Percentiles[],
-  slices: readonly { readonly costs?: EventCosts }[] = [],
-): TableRow {
-  const median = (of: keyof Percentiles): string => medianOf(rounds.map((one) => one[of])).toFixed(1);
-  return {
-    contender,
-    cells: {
-      'p50 ms': median('p50'),
-      'p99 ms': rounds.every(({ count }) => count >= p99SamplesMin) ? median('p99') : '',
-      'max ms': Math.max(...rounds.map(({ max }) => max)).toFixed(1),
-      ...costCells(slices),
-    },
-  };
-}
-
 const costTitles: Readonly<Record<keyof EventCosts, string>> = {
   processMicros: 'process us',
   postgresMicros: 'Postgres us',
@@ -62,7 +44,7 @@ const costTitles: Readonly<Record<keyof EventCosts, string>> = {
   walBytes: 'WAL B',
 };
 
-function costCells(slices: readonly { readonly costs?: EventCosts }[]): TableRow['cells'] {
+export function costCells(slices: readonly { readonly costs?: EventCosts }[]): TableRow['cells'] {
   const cells = Object.entries(costTitles).map(([cost, title]) => {
     const known = slices
       .map(({ costs }) => costs?.[cost as keyof EventCosts] ?? null)

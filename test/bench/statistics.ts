@@ -2,9 +2,7 @@
 export interface Percentiles {
   readonly count: number;
   readonly p50: number;
-  readonly p90: number;
   readonly p99: number;
-  readonly p999: number;
   readonly max: number;
 }
 
@@ -31,9 +29,7 @@ export function percentilesOf(millis: Iterable<number>): Percentiles {
   return {
     count: sorted.length,
     p50: quantile(sorted, 0.5),
-    p90: quantile(sorted, 0.9),
     p99: quantile(sorted, 0.99),
-    p999: quantile(sorted, 0.999),
     max: quantile(sorted, 1),
   };
 }

@@ -1,12 +1,13 @@
 import type { BenchmarkContext } from '../benchmark.js';
 import type { Load } from '../load/generator.js';
 import type { WritesResult } from '../load/single-writes.js';
+import { watchStealTime } from '../machine.js';
 import type { RunningSystem } from './systems.js';
 
 type Counters = Awaited<ReturnType<typeof readCounters>>;
 
 /** One load on one system, with what the system used meanwhile. A counter that is unknown is `NaN`. */
-export type MeasuredWindow = WritesResult & Counters;
+export type MeasuredWindow = WritesResult & Counters & { readonly stealShare: number };
 
 export async function measureWindow(
   context: BenchmarkContext,
@@ -14,10 +15,12 @@ export async function measureWindow(
   load: Load,
 ): Promise<MeasuredWindow> {
   const before = await readCounters(context, system);
+  const stealShare = watchStealTime();
   const result = await system.generator.run(load);
   const after = await readCounters(context, system);
   return {
     ...result,
+    stealShare: stealShare(),
     cpuMicros: subtract(after.cpuMicros, before.cpuMicros),
     fullCollections: subtract(after.fullCollections, before.fullCollections),
   };

@@ -56,6 +56,7 @@ export function rowOf(measurement: Measurement): TableRow {
       'full GCs': Object.values(fullCollections)
         .map((collections) => known(collections))
         .join('/'),
+      'steal %': known(measurement.stealShare * 100),
     },
   };
 }

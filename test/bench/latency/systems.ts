@@ -33,7 +33,7 @@ export interface RunningSystem {
 
 export const connectionsMax = 128;
 
-/** The regions inherit the variable, and the floor must publish at the same pace. */
+/** The regions inherit `ATOLL_PUBLISH_INTERVAL_MILLIS`, and the floor must publish at the same pace. */
 export const publishIntervalMillis = Number(
   process.env['ATOLL_PUBLISH_INTERVAL_MILLIS'] ?? timingDefault.publishIntervalMillis,
 );
@@ -86,9 +86,10 @@ async function startLogicalReplication(context: BenchmarkContext): Promise<Runni
   const { nearUrl, farUrl, http, generator } = await prepareFloor(context);
   const [from, to, name] = [superuserUrl(nearUrl), superuserUrl(farUrl), uniqueName()];
   await query(from, `create publication ${name} for table event, document`);
+  // By default, a subscriber's commits do not wait for the disk. Those of the other receivers do.
   await query(
     to,
-    `create subscription ${name} connection '${from}' publication ${name} with (copy_data = false)`,
+    `create subscription ${name} connection '${from}' publication ${name} with (copy_data = false, synchronous_commit = on)`,
   );
   // A replication slot that stays would keep the write-ahead log forever.
   context.onEnd(() => query(to, `drop subscription ${name}`));

@@ -11,7 +11,10 @@ export interface WarmUp {
   readonly stepsMax: number;
 }
 
-/** A step is faster if its median latency is below this share of the lowest earlier one. */
+/**
+ * A step is faster if its median latency or lag is below this share of the lowest earlier one. Only the lag shows that Kafka and the
+ * receiver are still cold.
+ */
 const fasterShare = 0.9;
 /** A step had a backlog if its last write ended or arrived so long after it was due. */
 const backlogSeconds = 1;
@@ -24,16 +27,21 @@ export async function warmUp(
 ) {
   await run({ perSecond: perSecond * firstLoad.share, seconds: Math.min(firstLoad.seconds, stepSeconds) });
   const mediansMillis: number[] = [];
+  const lagsMillis: number[] = [];
   let steady = 0;
   while (mediansMillis.length < stepsMax && (mediansMillis.length < stepsMin || steady < steadySteps)) {
     const step = await run({ perSecond, seconds: stepSeconds });
     const hasBacklog = errorCount(step) > 0 || totalSeconds(step) > stepSeconds + backlogSeconds;
-    const isFaster = step.latencyMillis.p50 < fasterShare * Math.min(...mediansMillis);
-    steady = hasBacklog || isFaster ? 0 : steady + 1;
     mediansMillis.push(step.latencyMillis.p50);
+    lagsMillis.push(step.replication?.lagMillis.p50 ?? NaN);
+    steady = hasBacklog || isFalling(mediansMillis) || isFalling(lagsMillis) ? 0 : steady + 1;
   }
   const seconds = mediansMillis.length * stepSeconds;
   return { perSecond, seconds, mediansMillis, hasSettled: steady >= steadySteps };
+}
+
+function isFalling(millis: readonly number[]): boolean {
+  return (millis.at(-1) ?? NaN) < fasterShare * Math.min(...millis.slice(0, -1));
 }
 
 /** The time until all writes of a load were acknowledged and, if they were followed, have arrived. */

@@ -14,7 +14,7 @@ export interface RegionSettings {
   readonly http: string;
   readonly grpc: string;
   readonly driver: KafkaDriverName;
-  /** False on the Postgres servers of tests. */
+  /** The Postgres servers of tests run without `fsync`. */
   readonly hasFsync: boolean;
 }
 

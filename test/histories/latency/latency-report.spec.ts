@@ -6,7 +6,7 @@ const rows: readonly LatencyRow[] = ['us', 'eu'].map((region, index) => ({
   operation: 'read, quorum',
   region,
   roundTripMillis: 80 * (index + 1),
-  millis: { count: 10, p50: 85.2, p90: 90, p99: 99.6, p999: 120, max: 120 },
+  millis: { count: 10, p50: 85.2, p99: 99.6, max: 120 },
 }));
 
 it('shows the median, the 99th percentile and the round trips of each region in one row', () => {
