@@ -46,15 +46,19 @@ ENV PATH=/opt/node/bin:$PATH \
 EXPOSE 7410 7420
 HEALTHCHECK --interval=2s --timeout=3s --start-period=60s \
   CMD ["node", "/app/apps/region/dist/bundle/health-check.js"]
-ENTRYPOINT ["node", "/app/apps/region/dist/bundle/main.js"]
+# The options of apps/region/config/collector-options.ts.
+ENTRYPOINT ["node", "--no-allocation-site-pretenuring", "--heap-growing-percent=300", "--max-semi-space-size=16", \
+  "/app/apps/region/dist/bundle/main.js"]
 WORKDIR /app
 COPY --from=build /app ./
-# Fills Node's compile cache. Node keeps one for each user, so the user of the region writes it. Afterwards it is read-only.
+# Fills Node's compile cache. Node keeps one for each user and each set of V8 options, so both are those of the region.
+# Afterwards it is read-only.
 RUN useradd --system --uid 990 --user-group atoll \
   && ln -s /app/apps/cli/dist/image-bundle/atoll.js /usr/local/bin/atoll \
   && cd apps/region/dist/bundle \
   && install -d -o atoll compile-cache \
   && NODE_COMPILE_CACHE=$PWD/compile-cache setpriv --reuid atoll --regid atoll --clear-groups \
-    node --import ./start-region.js --import ./platformatic-driver.js --eval '' \
+    node --no-allocation-site-pretenuring --heap-growing-percent=300 --max-semi-space-size=16 \
+    --import ./start-region.js --import ./platformatic-driver.js --eval '' \
   && chown -R root:root compile-cache && chmod -R a+rX compile-cache
 USER atoll

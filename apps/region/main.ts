@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
+import { missingCollectorOptions } from './config/collector-options.js';
 import { heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
@@ -42,7 +43,7 @@ function settingsFile(): string | undefined {
 
 async function run(): Promise<void> {
   const settings = await readSettings(process.env, settingsFile());
-  const nodeOptions = heapOptions(settings, memoryBounds());
+  const nodeOptions = [...collectorOptionsToAdd(), ...heapOptions(settings, memoryBounds())];
   if (nodeOptions.length > 0) replaceProcess(nodeOptions);
   const log = createJsonLog({
     level: settings.logLevel,
@@ -89,6 +90,11 @@ async function startAgain(region: RunningRegion, reason: string, log: Log): Prom
   const stopping = region.stop().catch((error: unknown) => log('warn', 'stopping has failed', { error }));
   await Promise.race([stopping, pause(restartMillisMax)]);
   replaceProcess([]);
+}
+
+/** Windows cannot replace a process, and a new process would lose the IPC channel of a process manager. Both run without the options. */
+function collectorOptionsToAdd(): readonly string[] {
+  return process.platform === 'win32' || process.connected ? [] : missingCollectorOptions(process.execArgv);
 }
 
 /** Runs this program again, with the same process id and with further options of Node. */

@@ -7,6 +7,7 @@ import { connect } from 'node:tls';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, test, vi } from 'vitest';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
+import { collectorOptions } from '@atoll/region/config/collector-options.js';
 import { CertificateAuthority } from '../api/certificate-authority.js';
 import { sendRequest } from '../api/http-client.js';
 import { freePort } from '../api/free-port.js';
@@ -135,6 +136,13 @@ describe.concurrent('the region service', () => {
     await readyLine(started);
     const command = await commandLineOf(String(started.child.pid));
     expect(command.match(/--max-old-space-size=\d+/g)).toEqual(['--max-old-space-size=300']);
+  });
+
+  it('adds the options of the garbage collector to its command line', async ({ start }) => {
+    const started = start();
+    await readyLine(started);
+    const command = await commandLineOf(String(started.child.pid));
+    expect(command.match(/--[\w=-]+/g)).toEqual(collectorOptions);
   });
 
   it('keeps acknowledged writes when it is killed and restarted', async ({ start }) => {

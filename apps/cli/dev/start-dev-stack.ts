@@ -5,6 +5,7 @@ import { checkWritable, makeOpenDirectory } from '@atoll/devstack/system/directo
 import type { RegionsOptions, RunningRegions } from '@atoll/devstack/regions/running-regions.js';
 import { startMemoryRegions } from '@atoll/devstack/regions/start-memory-regions.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
+import { collectorOptions } from '@atoll/region/config/collector-options.js';
 import { readNames } from '../commands/invocation.js';
 import { usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -147,6 +148,7 @@ async function startWithServers(flags: StackFlags, parts: StartParts): Promise<S
   const running = await startRegions({
     ...sharedOptions(flags, parts),
     program: regionProgram,
+    nodeOptions: collectorOptions,
     schema: module,
     persist: flags.persist,
     processesPerRegion: flags.processes,

@@ -1,5 +1,6 @@
 import { getHeapStatistics } from 'node:v8';
 import { heapBytesDefault, heapBytesMin, limitsFor, type Limits } from '@atoll/engine/ports/limits.js';
+import { semiSpaceMebibytesMax } from './collector-options.js';
 import { memoryPerHeapByte, SettingsError, type Settings } from './settings.js';
 
 const mebibyte = 1024 * 1024;
@@ -68,7 +69,7 @@ export function heapOptions(
 ): readonly string[] {
   const heapMebibytes = Math.ceil(heapBytesOf(settings, bounds) / mebibyte);
   if (settings.memoryMebibytes === undefined || bounds.heapLimitBytes <= heapMebibytes * mebibyte) return [];
-  // The young generation has three such spaces: a tenth of the heap together.
-  const semiSpaceMebibytes = Math.min(64, 2 ** Math.floor(Math.log2(heapMebibytes / 32)));
+  // The young generation has three such spaces, with at most a tenth of the heap together.
+  const semiSpaceMebibytes = Math.min(semiSpaceMebibytesMax, 2 ** Math.floor(Math.log2(heapMebibytes / 32)));
   return [`--max-old-space-size=${heapMebibytes}`, `--max-semi-space-size=${semiSpaceMebibytes}`];
 }

@@ -40,6 +40,8 @@ interface ServiceProcessOptions extends ProgramOptions {
 interface ProgramOptions extends ReadyOptions {
   /** Path of the compiled region service. */
   readonly program: string;
+  /** Options of Node for `program`. A supervisor does not get them. */
+  readonly nodeOptions?: readonly string[] | undefined;
   /**
    * Whether `program` runs the region as its child. It then gets `--inspect` as an argument, signals go to its whole process
    * group, and its output also goes to the standard error of this process.
@@ -70,8 +72,8 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
 export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
   const inspection = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
   const log = openSync(options.logFile, 'a', 0o600);
-  const { program, isSupervisor = false } = options;
-  const args = isSupervisor ? [program, ...inspection] : [...inspection, program];
+  const { program, nodeOptions = [], isSupervisor = false } = options;
+  const args = isSupervisor ? [program, ...inspection] : [...nodeOptions, ...inspection, program];
   const child = spawn(process.execPath, args, {
     cwd: options.cwd,
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order

@@ -30,6 +30,8 @@ export interface ServerRegionsOptions extends RegionsOptions {
   readonly processesPerRegion: number;
   /** Puts a load balancer before the processes of each region. Operators and other regions then reach them only through it. */
   readonly hasLoadBalancers?: boolean;
+  /** Options of Node for the region processes. */
+  readonly nodeOptions?: readonly string[];
   /** Path of a program that compiles, starts and restarts the first process of the first region. See `isSupervisor`. */
   readonly supervisor?: string | undefined;
   /** The text of the JavaScript module that declares the entity types. */
@@ -232,6 +234,7 @@ function planServices(
         schema: schemaPath(stack),
         name,
         program: supervisor ?? program,
+        nodeOptions: options.nodeOptions,
         isSupervisor: supervisor !== undefined,
         // A breakpoint can pause the start, and a supervisor waits until a compile error is fixed.
         readyMillisMax: (inspector ?? supervisor) === undefined ? readyMillisMax : undefined,

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
@@ -87,7 +88,7 @@ export type Service = Awaited<ReturnType<typeof startService>>;
 
 const readyPollMillis = 50;
 
-/** Starts the bundle that users run, with no other setting for its memory than a heap limit. Resolves when it is ready. */
+/** Starts the bundle that users run, with its collector options and a heap limit. Resolves when it is ready. */
 export async function startService(
   context: BenchmarkContext,
   region: RegionSettings,
@@ -133,9 +134,9 @@ export async function startService(
 
 /** A baseline must run with the options of its own version, which may have none. */
 async function collectorOptionsOf(program: string): Promise<readonly string[]> {
-  const module = new URL('../config/process-memory.js', pathToFileURL(program));
-  const { collectorOptions = [] } = (await import(module.href)) as { collectorOptions?: readonly string[] };
-  return collectorOptions;
+  const module = new URL('../config/collector-options.js', pathToFileURL(program));
+  if (!existsSync(module)) return [];
+  return ((await import(module.href)) as { collectorOptions: readonly string[] }).collectorOptions;
 }
 
 const checkoutHeapMebibytes = 1_024;
