@@ -996,22 +996,25 @@ describe('taking units', () => {
     await expect(checkout(eu, new Error('declined'))).rejects.toThrow('not all units could be given back');
   });
 
-  it('gives the other units back if those of one item cannot be returned, and names only that item', async () => {
-    const [tea, cup] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
+  it.each([
+    ['the first item, without a key', 0, false, [9, 10, 10]],
+    ['the second item, with a key', 1, true, [10, 9, 10]],
+    ['the first item, with a key', 0, true, [9, 9, 9]],
+  ])('names the units that stay taken if it cannot return %s', async (_name, at, hasKey, expected) => {
+    const items = [await stocked(10), await stocked(10), await stocked(10)].toSorted();
     const atoll = client('us');
     const us = regionOf(atoll, 'us');
     const { change } = us;
-    const declined = atoll.session().take('an order', units(tea, cup), () => {
+    const session = atoll.session({ request: hasKey ? request(newMutationId('us')) : undefined });
+    const declined = session.take('an order', units(...items), () => {
       const damaged = new AtollError('entity_quarantined', 'damaged', { retryable: false });
       us.change = (entity, ...rest) =>
-        entity.id === tea ? Promise.reject(damaged) : change(entity, ...rest);
+        entity.id === items[at] ? Promise.reject(damaged) : change(entity, ...rest);
       throw new Error('declined');
     });
-    await expect(declined).rejects.toThrow(`not all units could be given back (1 of stock/${tea}).`);
-    expect([await left(tea), await left(cup)]).toEqual([
-      [9, 9],
-      [10, 10],
-    ]);
+    const taken = items.filter((_id, index) => expected[index] === 9).map((id) => `1 of stock/${id}`);
+    await expect(declined).rejects.toThrow(`not all units could be given back (${taken.join(', ')}).`);
+    expect(await Promise.all(items.map(left))).toEqual(expected.map((value) => [value, value]));
   });
 
   /** Number of requests that the first region still answers. */

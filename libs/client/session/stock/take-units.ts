@@ -379,20 +379,21 @@ async function giveBack(
   failure: unknown,
 ): Promise<unknown> {
   if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
-  const stillTaken = new Set(parts);
-  let cause: unknown;
-  for (const part of parts) {
-    try {
-      await returnPart(context, part, noteOf(failure));
-      stillTaken.delete(part);
-    } catch (error) {
-      cause ??= error;
-      // Return 1 must come first, and the retry returns the rest. Without a key, no retry follows.
-      if (context.canBeRetried) break;
-    }
-  }
-  if (stillTaken.size === 0) return failure;
-  const taken = [...stillTaken].map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
+  const errors = new Map<Taken, unknown>();
+  const returnAll = (some: readonly Taken[]) =>
+    Promise.all(
+      some.map((part) =>
+        returnPart(context, part, noteOf(failure)).catch((error: unknown) => errors.set(part, error)),
+      ),
+    );
+  await returnAll(parts.slice(0, 1));
+  // A retry learns from return 1 that the request has failed, so no other return may be stored without it.
+  const waitsForRetry = errors.size > 0 && context.canBeRetried;
+  if (!waitsForRetry) await returnAll(parts.slice(1));
+  if (errors.size === 0) return failure;
+  const [cause] = errors.values();
+  const stillTaken = waitsForRetry ? parts : parts.filter((part) => errors.has(part));
+  const taken = stillTaken.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
   const until = context.canBeRetried ? ' until the request is retried with the same idempotency key' : '';
   const detail = `not all units could be given back (${taken}). They stay taken${until}. The request failed with: ${messageOf(failure)}`;
   return new AtollError('unavailable', detail, { retryable: context.canBeRetried, cause });
