@@ -4,7 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { missingCollectorOptions } from './config/collector-options.js';
-import { heapOptions, memoryBounds } from './config/process-memory.js';
+import { givenNodeOptions, heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { exitWhenWritten } from './exit-when-written.js';
@@ -92,9 +92,12 @@ async function startAgain(region: RunningRegion, reason: string, log: Log): Prom
   replaceProcess([]);
 }
 
-/** Windows cannot replace a process, and a new process would lose the IPC channel of a process manager. Both run without the options. */
+/**
+ * Windows cannot replace a process, and a new process would lose the IPC channel of a process manager. In both cases, the process runs
+ * without the options.
+ */
 function collectorOptionsToAdd(): readonly string[] {
-  return process.platform === 'win32' || process.connected ? [] : missingCollectorOptions(process.execArgv);
+  return process.platform === 'win32' || process.connected ? [] : missingCollectorOptions(givenNodeOptions());
 }
 
 /** Runs this program again, with the same process id and with further options of Node. */

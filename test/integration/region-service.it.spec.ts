@@ -138,11 +138,13 @@ describe.concurrent('the region service', () => {
     expect(command.match(/--max-old-space-size=\d+/g)).toEqual(['--max-old-space-size=300']);
   });
 
-  it('adds the options of the garbage collector to its command line', async ({ start }) => {
-    const started = start();
+  it('adds those options of the garbage collector that the operator has not set', async ({ start }) => {
+    const started = start({ NODE_OPTIONS: '--max-semi-space-size=32' });
     await readyLine(started);
     const command = await commandLineOf(String(started.child.pid));
-    expect(command.match(/--[\w=-]+/g)).toEqual(collectorOptions);
+    expect(command.match(/--[\w=-]+/g)).toEqual(
+      collectorOptions.filter((option) => !option.includes('semi-space')),
+    );
   });
 
   it('keeps acknowledged writes when it is killed and restarted', async ({ start }) => {

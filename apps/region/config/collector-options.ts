@@ -1,4 +1,4 @@
-/** A smaller young generation has shorter pauses, and leaves memory to the old one. V8's default is up to 64. */
+/** A smaller young generation has shorter pauses, and leaves memory to the old one. V8's default is up to 64 MiB. */
 export const semiSpaceMebibytesMax = 16;
 
 /**
@@ -15,13 +15,9 @@ export const collectorOptions: readonly string[] = [
   `--max-semi-space-size=${semiSpaceMebibytesMax}`,
 ];
 
-/**
- * The collector options that a command line does not set. An option with another value counts as set.
- *
- * @param execArgv the options of Node on that command line
- */
-export function missingCollectorOptions(execArgv: readonly string[]): readonly string[] {
-  const given = new Set(execArgv.map(nameOf));
+/** The collector options that are not among the given options of Node. An option with another value counts as given. */
+export function missingCollectorOptions(nodeOptions: readonly string[]): readonly string[] {
+  const given = new Set(nodeOptions.map(nameOf));
   return collectorOptions.filter((option) => !given.has(nameOf(option)));
 }
 

@@ -36,10 +36,15 @@ export function heapBytesOf(
   return Math.min(heapBytes, heapLimitBytes);
 }
 
+/** The options of Node for this process, from the environment and then from the command line. */
+export function givenNodeOptions(): readonly string[] {
+  return [...(process.env['NODE_OPTIONS']?.split(/\s+/) ?? []), ...process.execArgv];
+}
+
 export function memoryBounds(): MemoryBounds {
   const constrained = process.constrainedMemory();
   // V8 reports the sum of both generations, and the young one can have 192 MiB. Of several options, the last one counts.
-  const options = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
+  const options = givenNodeOptions().join(' ');
   const oldSpace = [...options.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
   return {
     // Without a limit, Node returns 0 or about 2^64.
@@ -69,7 +74,7 @@ export function heapOptions(
 ): readonly string[] {
   const heapMebibytes = Math.ceil(heapBytesOf(settings, bounds) / mebibyte);
   if (settings.memoryMebibytes === undefined || bounds.heapLimitBytes <= heapMebibytes * mebibyte) return [];
-  // The young generation has three such spaces, with at most a tenth of the heap together.
+  // The young generation has three semi-spaces, with at most a tenth of the heap together.
   const semiSpaceMebibytes = Math.min(semiSpaceMebibytesMax, 2 ** Math.floor(Math.log2(heapMebibytes / 32)));
   return [`--max-old-space-size=${heapMebibytes}`, `--max-semi-space-size=${semiSpaceMebibytes}`];
 }
