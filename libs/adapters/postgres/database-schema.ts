@@ -429,7 +429,8 @@ create table atoll.bootstrap_snapshot (
 
 /**
  * `ANALYZE` sorts a sample of each column, and copies about 100 of its values to `pg_statistic`. There they would outlast an erasure.
- * No plan needs the statistics of these columns, and analyzing the events takes about a third less time without them.
+ * Without these columns, analyzing the events also takes about a third less time. The plans do not depend on their statistics, because
+ * Atoll's sessions and `atoll_data.ids` set their own options of the planner.
  */
 const withoutStatistics = `
 alter table atoll.event alter hash set statistics 0, alter prev set statistics 0, alter body set statistics 0,
@@ -440,6 +441,7 @@ alter table atoll.entity alter state set statistics 0, alter value set statistic
 alter table atoll.checkpoint alter state set statistics 0;
 alter table atoll.base_snapshot alter state set statistics 0;
 alter table atoll.index_entry alter key set statistics 0;
+alter table atoll.entity_index alter deleted_to_key set statistics 0;
 alter table atoll.outbox alter body set statistics 0;
 alter table atoll.bootstrap_page alter rows set statistics 0;
 `;

@@ -8,11 +8,12 @@ import { comparedKeySql } from './instant-sql.js';
  * Readers have no privileges in the Postgres schema `atoll`, so the function runs as its owner. It checks the role of the caller itself. The
  * privilege on some columns is not enough: the result shows the values of the indexed fields.
  *
- * The keys have no statistics, so the planner expects many entries. Without `jit = off`, it would compile the lookup in a large table.
+ * The keys have no statistics, so the planner expects many entries. With the reader's settings, it could scan a large table, or compile the lookup.
  */
 const idsFunction = `
 create or replace function atoll_data.ids(type text, index text, keys jsonb default '[]') returns text[]
-language plpgsql stable strict security definer set search_path = pg_catalog, pg_temp set jit = off as $$
+language plpgsql stable strict security definer set search_path = pg_catalog, pg_temp
+set jit = off set enable_seqscan = off set enable_bitmapscan = off as $$
 declare
   caller name := coalesce(nullif(current_setting('role'), 'none'), session_user);
   named atoll.index_name;
