@@ -44,7 +44,7 @@ export function machineCpuMicros(): number | undefined {
 }
 
 /**
- * Starts to measure steal time: a virtual machine wants to run, but its host runs another one.
+ * Starts to measure steal time: the time in which a virtual machine waits for a core of its host.
  *
  * @returns a function that gives the share of all cores' time since then, from 0 to 1; NaN without `/proc`
  */

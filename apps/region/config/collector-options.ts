@@ -5,7 +5,8 @@ export const semiSpaceMebibytesMax = 16;
  * Options of Node that make full garbage collections rare. While one runs, the process is slow for 200 to 300 ms on a busy machine.
  * ADR 0014 has the measurements.
  *
- * The image and the development stack pass them on the command line. A process that was started without them starts itself again.
+ * The image and the development stack pass them on the command line. A process that was started without them starts itself again,
+ * where it can.
  */
 export const collectorOptions: readonly string[] = [
   // If the first requests arrive in a burst, V8 concludes that requests live long. It then allocates all later ones in the old generation.
