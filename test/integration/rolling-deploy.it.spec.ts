@@ -254,7 +254,9 @@ describe('while clients write in every region', () => {
     await until(() => Date.now() > appointment + 500);
     await suite.heal();
     await expectEverywhere('order/5', { appointment });
-    await expect(write('eu', 'order/5', set('appointment', appointment))).rejects.toMatchObject({
+    // A client may send a stored value back. As new input, the same value is invalid.
+    await write('eu', 'order/5', set('appointment', appointment));
+    await expect(write('eu', 'order/6', set('appointment', appointment))).rejects.toMatchObject({
       code: 'invalid_value',
     });
   }, 180_000);
