@@ -98,8 +98,12 @@ it(
       await untilNone(databases, 'select from atoll.mutation');
       const eventsMax = historyDays * regions.length * ids.length;
       await untilNone(databases, `select from atoll.event where entity_type = 'cart' offset ${eventsMax}`);
-      sizes.push(await measureTables(harness.databaseUrl('eu')));
+      const tables = await measureTables(harness.databaseUrl('eu'));
+      sizes.push(tables.filter(({ name }) => name !== 'watermark'));
     }
+    // Watermarks are kept for the longest possible history. Each shard has its first one, and one for each day.
+    const watermarks = 'select distinct count(*)::int as count from atoll.watermark group by shard';
+    expect(await execute(harness.databaseUrl('eu'), watermarks)).toEqual([{ count: days + 1 }]);
     // Postgres needs several rounds of the history until it reuses all free space.
     expect(grownTables(sizes, sized({ short: ['rows'], full: ['rows', 'bytes'] }))).toEqual([]);
 
