@@ -60,14 +60,17 @@ describe('a session', () => {
 
   it.each(['a write', 'a batch'])('covers %s that is stored without its acks', async (call) => {
     const id = newId();
-    const inUs = client('us', { timeoutMillis: -1, connectMillis: 60_000 }).session();
     const [update, options] = [{ state: 'paid' }, { acks: 'all' }] as const;
+    const earlier = client('us').session();
+    await earlier.cart.update(id, { coupon: 'MAY' }, options);
+    const inUs = client('us', { timeoutMillis: -1, connectMillis: 60_000 }).session({ token: earlier.token });
     servers.cut();
     const [outcome] =
       call === 'a batch'
         ? await inUs.batch([{ type: 'cart', id, update }], options)
         : [await inUs.cart.update(id, update, options).catch((error: unknown) => ({ error }))];
     expect(outcome).toMatchObject({ error: { code: 'acks_incomplete' } });
+    expect(inUs.token?.split(',')).toHaveLength(1);
     await doors.us.close();
     const { cart } = client('eu').session({ token: inUs.token });
     await expect(cart.read(id, { consistency: 'session', maxWaitMillis: 100 })).rejects.toMatchObject({
@@ -593,6 +596,27 @@ describe('taking units', () => {
       expect(isCharged).toBe(false);
     }
     expect(await left(tea)).toEqual([10, 10]);
+  });
+
+  it('fails a retry in a partitioned region if only the second item took its units back', async () => {
+    const [first, second] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
+    const retried = request(newMutationId('us'));
+    const checkout = (atoll: AtollClient<Shop>, work: () => Promise<string>) =>
+      atoll.session({ request: retried }).take('an order', units(first, second), work);
+    servers.cut();
+    const declined = checkout(client('us'), async () => {
+      await client('us').session().stock.delete(first);
+      throw new Error('declined');
+    });
+    await expect(declined).rejects.toThrow('declined');
+    const atoll = client('eu', { connectMillis: 60_000 });
+    const us = regionOf(atoll, 'us');
+    const { writeStatus } = us;
+    // The lookups have no time limit, because the machine may be slow.
+    us.writeStatus = (mutationId) => writeStatus(mutationId);
+    await expect(checkout(atoll, () => Promise.resolve('sold'))).rejects.toThrow('declined');
+    servers.heal();
+    expect(await left(second)).toEqual([10, 10]);
   });
 
   it('counts a request once whose attempts run at the same time', async () => {

@@ -134,7 +134,7 @@ async function sendChanges(
       const deciding = decidingError(errors);
       if (deciding === undefined) return result;
       if (result.outcomes.some((one) => one.ok || one.error.code === 'acks_incomplete'))
-        context.tokens.received(undefined, result.session);
+        context.tokens.received(call.session, result.session);
       throw deciding;
     });
   } catch (error) {

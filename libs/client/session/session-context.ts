@@ -229,19 +229,20 @@ export class SessionContext {
     this.sender ??= this.identify?.();
     this.scans.noteWrites(entities);
     const attempts = new WriteAttempts(this.canBeRetried);
-    let storedToken: string | undefined;
+    let incomplete: { readonly sent: string | undefined; readonly token: string } | undefined;
     try {
       const { result, syncing } = await this.send(entities[0]?.type ?? '', options, (region, call) =>
         request(region, call).catch((error: unknown) => {
           attempts.failed(region.region, error);
-          storedToken = incompleteWrite(error)?.session ?? storedToken;
+          const token = incompleteWrite(error)?.session;
+          if (token !== undefined) incomplete = { sent: call.session, token };
           throw error;
         }),
       );
       return { ...result, syncing };
     } catch (error) {
       // A write without its acks has taken effect, so later reads must show it.
-      this.tokens.received(undefined, storedToken);
+      if (incomplete) this.tokens.received(incomplete.sent, incomplete.token);
       throw error instanceof AtollError ? attempts.errorFor(error) : error;
     }
   }

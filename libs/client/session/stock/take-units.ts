@@ -120,11 +120,16 @@ async function takeParts<T>(
   if (first === undefined) return work();
   await checkKeyAge(context.failover, first.ids.spend);
 
+  const { earlier, silentCount } = await findAny(context, parts.length > 1 ? [first] : [], 'spend');
+  if (silentCount > 0) await checkSoldOut(context, parts);
   const spent = await spendAll(context, first, parts.slice(1));
   const rejection = rejectionAmong(spent);
   if (rejection?.code === 'mutation_reused') throw otherUnits(purpose, rejection);
   if (spent[0] instanceof AtollError) throw spent[0];
-  const taken = await holdAllOrNone(context, first, parts, spent);
+  // A partitioned region stores the spends of a retry as new writes, so the lookup counts too.
+  const mayBeRetry =
+    earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
+  const taken = await holdAllOrNone(context, first, parts, { spent, mayBeRetry });
   try {
     return await work();
   } catch (failure) {
@@ -140,8 +145,6 @@ async function spendAll(
   first: Part,
   others: readonly Part[],
 ): Promise<readonly Spent[]> {
-  if (others.length > 0 && (await findAny(context, [first], 'spend')).silentCount > 0)
-    await checkSoldOut(context, [first, ...others]);
   const taken = await spend(context, first, { holdsUnits: false });
   if (taken instanceof AtollError) return [taken];
   return [taken, ...(await Promise.all(others.map((part) => spend(context, part))))];
@@ -156,14 +159,15 @@ async function holdAllOrNone(
   context: SessionContext,
   first: Part,
   parts: readonly Part[],
-  spent: readonly Spent[],
+  { spent, mayBeRetry }: { readonly spent: readonly Spent[]; readonly mayBeRetry: boolean },
 ): Promise<readonly Taken[]> {
   const rejection = rejectionAmong(spent);
   const taken = takenAmong(spent);
   if (rejection && (rejection.retryable || !context.canBeRetried))
     throw await giveBack(context, taken, rejection);
   const [{ earlier: returned }, announced] = await Promise.all([
-    findAny(context, taken.some((part) => part.isByEarlierAttempt) ? parts : [first], 'return'),
+    // If the first item was deleted, only the others have a return.
+    findAny(context, mayBeRetry ? parts : [first], 'return'),
     findAny(context, parts.length > 1 ? [first] : [], 'announce'),
   ]);
   if (returned) throw await giveBack(context, taken, failureIn(returned.note));
@@ -387,7 +391,7 @@ async function giveBack(
       ),
     );
   await returnAll(parts.slice(0, 1));
-  // A retry learns from return 1 that the request has failed, so no other return may be stored without it.
+  // An attempt that has found no earlier spend looks only for return 1. So if that return fails, the others wait too.
   const waitsForRetry = errors.size > 0 && context.canBeRetried;
   if (!waitsForRetry) await returnAll(parts.slice(1));
   if (errors.size === 0) return failure;
