@@ -53,6 +53,7 @@ export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: las
 `;
 
 const typedClient = `
+import type { AtollClient } from '@atoll/client';
 import type { EntityOperation } from '@atoll/schema';
 import schema from './atoll.config.js';
 
@@ -60,6 +61,7 @@ type Cart = typeof schema.entities.cart;
 export const add: EntityOperation<Cart> = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 2 } };
 // @ts-expect-error a coupon is text
 export const wrong: EntityOperation<Cart> = { field: 'coupon', op: 'set', value: 3 };
+export const changes = (atoll: AtollClient<typeof schema>) => atoll.session().cart.follow();
 `;
 
 const typedBrowserClient = `

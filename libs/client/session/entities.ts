@@ -451,7 +451,9 @@ export class Entities<E> implements EntityApi<E> {
     return this.write({ ...checkedOptions(options), type: this.type, id, delete: true });
   }
 
-  follow(...given: [id?: string, options?: FollowOptions]): AsyncIterableIterator<Changed<E>> {
+  follow(
+    ...given: [id?: string | undefined, options?: FollowOptions | undefined]
+  ): AsyncIterableIterator<Changed<E>> {
     const [id, options = {}] = given;
     const { after } = checkedOptions(options, ['after']);
     const isWholeType = given.length === 0 || (id === undefined && given[1] !== undefined);
