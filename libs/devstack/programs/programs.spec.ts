@@ -21,6 +21,8 @@ beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'atoll-programs-'));
   chmodSync(root, 0o755);
   vi.stubEnv('ATOLL_CACHE', join(root, 'cache'));
+  // A setting of this machine would hide the programs of a test.
+  vi.stubEnv('ATOLL_JAVA', undefined);
 });
 
 afterEach(() => {
