@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
+import { collectorOptions } from '@atoll/region/config/collector-options.js';
 import { repositoryRoot } from '../../paths.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type Contender } from '../contender.js';
@@ -131,7 +132,8 @@ async function createFloorDatabase({ servers }: BenchmarkContext, place: StackRe
 }
 
 function startFloorProcess(context: BenchmarkContext, settings: FloorSettings) {
-  return startContender<typeof openFloor>(context, new URL('../peers/floor.js', import.meta.url), settings);
+  const module = new URL('../peers/floor.js', import.meta.url);
+  return startContender<typeof openFloor>(context, module, settings, collectorOptions);
 }
 
 function startGenerator(
