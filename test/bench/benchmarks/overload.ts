@@ -27,7 +27,7 @@ const plans = {
 type Plan = typeof plans.full;
 
 const targets = { goodput: 0.8, p99Millis: 1_000 };
-/** The capacity is the rate with so many writes in flight, as in `latency`. */
+/** The capacity is the rate with so many writes in flight. Unlike in `latency`, the other region need not keep up. */
 const inFlight = 128;
 const connectionsMax = 8_000;
 
@@ -44,8 +44,14 @@ export const overloadBenchmark: Benchmark = {
   name: 'overload',
   async run(context) {
     const plan = { ...plans[context.scale], ...context.overload };
-    const measureCheckout = (root: string) => async () => {
-      const round = await withCleanUp(context, (own) => measureRound(own, root, plan));
+    // Each rejection takes time from the accepted writes, so a build with a higher load would look worse.
+    // Both builds therefore get the load of the first one in their round.
+    const loads = new Map<number, number>();
+    const measureCheckout = (root: string) => async (roundNumber: number) => {
+      const round = await withCleanUp(context, (own) =>
+        measureRound(own, root, plan, loads.get(roundNumber)),
+      );
+      loads.set(roundNumber, round.perSecond);
       await context.servers.dropDatabases();
       return round;
     };
@@ -67,8 +73,17 @@ export const overloadBenchmark: Benchmark = {
   },
 };
 
-/** Measures the built checkout at `root`, with new processes and databases. */
-async function measureRound(context: BenchmarkContext, root: string, { seconds, timesCapacity }: Plan) {
+/**
+ * Measures the built checkout at `root`, with new processes and databases.
+ *
+ * @param givenPerSecond the load. Default: `timesCapacity` times the capacity of this checkout
+ */
+async function measureRound(
+  context: BenchmarkContext,
+  root: string,
+  { seconds, timesCapacity }: Plan,
+  givenPerSecond?: number,
+) {
   const settings = await regionSettings(context, [context.servers.near, context.servers.far]);
   const [nearSettings, farSettings] = settings;
   const startNear = () => startCheckout(context, root, nearSettings);
@@ -77,13 +92,13 @@ async function measureRound(context: BenchmarkContext, root: string, { seconds, 
   context.progress('measuring the capacity');
   await proxy.run({ inFlight, seconds });
   const full = await measure(context, [near], () => proxy.run({ inFlight, seconds: seconds / 3 }));
-  const perSecond = full.perSecond * timesCapacity;
+  const perSecond = givenPerSecond ?? full.perSecond * timesCapacity;
 
   const run = async (name: PhaseName) => {
     context.progress(`${Math.round(perSecond)} writes/s for ${seconds} s, ${name}`);
     const stealShare = watchStealTime();
     const [writes, probes] = await Promise.all([
-      measure(context, [near], () => proxy.run({ perSecond, seconds, partSeconds: 1 })),
+      measure(context, [near], () => proxy.run({ perSecond, seconds })),
       probe(nearSettings.http, seconds),
     ]);
     return { writes, probes, goodput: writes.perSecond / full.perSecond, stealShare: stealShare() };
@@ -92,11 +107,11 @@ async function measureRound(context: BenchmarkContext, root: string, { seconds, 
   await untilSameCursors(settings);
   await near.kill();
   near = await startNear();
-  return { full, phases: { warm, 'just started': await run('just started') } };
+  return { full, perSecond, phases: { warm, 'just started': await run('just started') } };
 }
 
 function rowsOf(name: string, rounds: readonly Round[]): readonly TableRow[] {
-  return rounds.flatMap(({ full, phases }, index) => [
+  return rounds.flatMap(({ full, perSecond, phases }, index) => [
     {
       contender: `${name}, round ${index + 1}, capacity`,
       cells: { 'per s': full.perSecond.toFixed(0), ...costCells([full]) },
@@ -106,6 +121,7 @@ function rowsOf(name: string, rounds: readonly Round[]): readonly TableRow[] {
       cells: {
         'per s': writes.perSecond.toFixed(0),
         ...costCells([writes]),
+        'sent per s': perSecond.toFixed(0),
         'of capacity': goodput.toFixed(2),
         'p50 ms': writes.latencyMillis.p50.toFixed(0),
         'p99 ms': writes.latencyMillis.p99.toFixed(0),

@@ -10,7 +10,7 @@ function warmUpWith(mediansMillis: number[], backlogSeconds = 0, lagsMillis: num
     const next = (all: number[]) => percentilesOf(perSecond === plan.perSecond ? all.splice(0, 1) : []);
     const millis = next(mediansMillis);
     const replication = { lagMillis: next(lagsMillis), missing: 0, seconds: seconds + backlogSeconds };
-    const result = { count: 1, seconds, errors: {}, parts: [], latencyMillis: millis, lateMillis: millis };
+    const result = { count: 1, seconds, errors: {}, latencyMillis: millis, lateMillis: millis };
     return Promise.resolve({ ...result, replication });
   });
 }

@@ -35,14 +35,6 @@ describe('an open loop', () => {
     expect(result.latencyMillis).toMatchObject({ p50: 910, max: 1_010 });
   });
 
-  it('counts an operation in the part of its response, and its latency in the part in which it was due', async () => {
-    const { parts } = await run({ perSecond: 2, seconds: 0.5, partSeconds: 1 }, () => wait(700));
-    expect(parts.map(({ count, latencyMillis }) => [count, latencyMillis.max])).toEqual([
-      [0, 700],
-      [1, 0],
-    ]);
-  });
-
   it('ends when it is stopped, and waits for the responses', async () => {
     const stop = new AbortController();
     setTimeout(() => stop.abort(), 350);

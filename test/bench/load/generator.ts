@@ -13,8 +13,6 @@ export interface OpenLoop {
   /** Requests per second. */
   readonly perSecond: number;
   readonly seconds: number;
-  /** Also reports the result in parts of this length. */
-  readonly partSeconds?: number;
 }
 
 /** Ends after a time, or after a number of requests. */
@@ -41,22 +39,17 @@ export interface Outcome {
  */
 export type Send = (index: number, worker: number, due: number) => Promise<Outcome | void>;
 
-interface Successes {
+export interface LoadResult {
   /** Operations that succeeded. */
   readonly count: number;
   /** Each operation that succeeded counts with the latency of its request. */
   readonly latencyMillis: Percentiles;
-}
-
-export interface LoadResult extends Successes {
   /** Until the last response. */
   readonly seconds: number;
   /** Operations that failed, by error code. */
   readonly errors: Readonly<Record<string, number>>;
   /** How long after their due time the requests were sent. In a closed loop, 0. */
   readonly lateMillis: Percentiles;
-  /** With `partSeconds`. An operation counts in the part of its response, and its latency in the part in which it was due. */
-  readonly parts: readonly Successes[];
 }
 
 /**
@@ -67,7 +60,7 @@ export interface LoadResult extends Successes {
  */
 export async function generateLoad(load: Load, send: Send, stop?: AbortSignal): Promise<LoadResult> {
   const began = performance.now();
-  const recorder = new Recorder(began, 'perSecond' in load ? load.partSeconds : undefined);
+  const recorder = new Recorder();
   const exceptions: unknown[] = [];
   const isStopped = (): boolean => exceptions.length > 0 || stop?.aborted === true;
   const request = async (index: number, worker: number, due: number): Promise<void> => {
@@ -133,22 +126,11 @@ async function runClosedLoop(load: ClosedLoop, { began, isStopped, request }: Ru
 class Recorder {
   private readonly latencies: number[] = [];
   private readonly errors: Record<string, number> = {};
-  private readonly parts: { count: number; readonly latencies: number[] }[] = [];
-
-  constructor(
-    private readonly began: number,
-    private readonly partSeconds: number | undefined,
-  ) {}
 
   record(due: number, { count, errors = [] }: Outcome): void {
     const now = performance.now();
     for (const code of errors) this.errors[code] = (this.errors[code] ?? 0) + 1;
-    const [duePart, responsePart] = [this.partAt(due), this.partAt(now)];
-    if (responsePart !== undefined) responsePart.count += count;
-    for (let operation = 0; operation < count; operation += 1) {
-      this.latencies.push(now - due);
-      duePart?.latencies.push(now - due);
-    }
+    for (let operation = 0; operation < count; operation += 1) this.latencies.push(now - due);
   }
 
   summary(): Omit<LoadResult, 'seconds' | 'lateMillis'> {
@@ -156,14 +138,6 @@ class Recorder {
       count: this.latencies.length,
       latencyMillis: percentilesOf(this.latencies),
       errors: this.errors,
-      parts: this.parts.map(({ count, latencies }) => ({ count, latencyMillis: percentilesOf(latencies) })),
     };
-  }
-
-  private partAt(millis: number) {
-    if (this.partSeconds === undefined) return undefined;
-    const index = Math.floor((millis - this.began) / (this.partSeconds * 1000));
-    while (this.parts.length <= index) this.parts.push({ count: 0, latencies: [] });
-    return this.parts[index];
   }
 }
