@@ -122,14 +122,15 @@ export class ConflictChecks {
       // Regions write to bounded counters by themselves.
       if (sources.some(({ entities }) => !covers(seen, seenOf(entities.get(key)!.state)))) continue;
       const compacted = sources.map((database) => baseSnapshotVersion(database, entity));
-      const isInHistory = ({ metBy }: Named<LoggedConflict>): boolean =>
+      const isInHistory = ({ metBy }: Pick<LoggedConflict, 'metBy'>): boolean =>
         !metBy || !compacted.some((version) => includes(version, metBy));
       const listed = all.filter((one) => entityKey(one.entity) === key).map((one) => textOf(withDots(one)));
       const allowed = new Set(logged.map(textOf));
       for (const text of listed) check(allowed.delete(text), `${name} have ${key} ${text} too often`);
       for (const text of logged.filter(isInHistory).map(textOf))
         check(!allowed.has(text), `${name} are missing ${key} ${text}`);
-      for (const { sides } of all.filter((one) => entityKey(one.entity) === key))
+      // A past conflict can be compacted after it was listed. Its sides then came from their events, and a delete has no value.
+      for (const { sides } of all.filter((one) => entityKey(one.entity) === key && isInHistory(one)))
         for (const { dot, changes } of sides) {
           const side = events.find((event) => sameDot(event.dot, dot))!;
           if (!sources.every((database) => compactedFrom(database).events.has(formatDot(dot, side.shard))))
