@@ -1988,7 +1988,7 @@ export const mutants = [
   },
   {
     rule: '§4',
-    name: 'a restored side adds the removed value twice',
+    name: 'a conflict offers the removed value again after a restore',
     file: 'libs/engine/reads/entity-conflicts.ts',
     find: 'dots.some((dot) => includes(context, dot))',
     replace: 'false',

@@ -455,7 +455,9 @@ it('accepting a delete that has won keeps an entity that was created after it', 
 
 it('does not bring back again what one region has restored while the other deleted the entity', async () => {
   const doc = await conflicting('draft', { us: ['delete', [views(5)]], eu: ['delete', [slot('noon')]] });
-  await doc.restore(isEdit);
+  const { conflict, restore } = await doc.choose(isEdit);
+  expect(conflict.removed).toBeNull();
+  await restore();
   await doc.expectResolved({ views: 5, slot: 'noon' });
 });
 

@@ -241,6 +241,7 @@ it.for([
     await removal.begin(world, ['us', 'ap']);
     await keepWritingInAp(world, later, 2_000);
     await untilEnded(world, 'us');
+    expect(await problemsIn(world, 'us')).not.toMatch('gave up');
     expect(endIn(world, 'us')).toBe(2);
   },
 );

@@ -509,6 +509,8 @@ describe('compaction', () => {
       'the base snapshot has both sides',
     );
     expect(await listed({ state: 'past' })).toEqual(['doc/a title: +us~1:1 -eu~1:1 by ap~1:1']);
+    // The base snapshot has the values of a register too, but only the events have their callers and notes.
+    expect(storedDots()).toEqual(['ap~1:1', 'eu~1:1', 'us~1:1']);
     await world.clock.advance(historyMillis);
     expect(storedDots()).toEqual([]);
   });

@@ -60,7 +60,9 @@ describe('a clone of the database of us', () => {
   it('rebuilds us if few events fit into a response', async () => {
     const world = await written(203, { limits: { fetchBytesMax: 8_000 } });
     await join(world, world.cloneDatabase('us', 'eu'));
-    await join(world, world.emptyDatabase('us'));
+    await beginJoin(world, world.emptyDatabase('us'));
+    await world.clock.advance(60_000);
+    expect(world.region('us').lifecycle.standing.state).toBe('serving');
     expect(await likesIn(world, 'us')).toBe(204);
   });
 
