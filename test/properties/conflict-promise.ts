@@ -228,13 +228,19 @@ function judgeField(
           (isRemovalAt(named.latest.kind === 'delete' ? wholeEntity : write, one) && hasSeen(named, one)),
       ),
     );
-    const losesAgainst = (attempt: Event): boolean =>
+    /** @param unseen the attempts that the winner must have missed */
+    const loses = (attempt: Event, unseen: readonly Event[]): boolean =>
       winners.some((winner) => {
         const attempts = winner.attempts.filter((one) => one.kind === 'delete' || affects(one, attempt));
         const left = { ...winner, attempts };
-        return !includesCommand(attempt.context, left) && areConcurrent(left, command);
+        return (
+          !includesCommand(attempt.context, left) && areConcurrent(left, { ...command, attempts: unseen })
+        );
       });
-    if (command.attempts.every(losesAgainst)) return 'behind a named write';
+    // A winner may have seen another attempt, which had lost by then.
+    const { attempts } = command;
+    if (attempts.every((one) => loses(one, [one])) && attempts.some((one) => loses(one, attempts)))
+      return 'behind a named write';
     const replacesByAdd = (later: ExecutedCommand): boolean =>
       (isRetried(command) || isRetried(later)) &&
       ![command, ...replaced].includes(later) &&

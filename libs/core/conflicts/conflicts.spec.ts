@@ -190,6 +190,12 @@ describe('a retried write', () => {
     expect(markedAsLost(regions)).toEqual(['eu~1:1']);
   });
 
+  it('is not marked as lost if each region deleted its own attempt', () => {
+    const regions = scenario(counter(), 'delete-wins');
+    for (const region of ['eu', 'us'] as const) regions.write(region, increment(1), first).delete(region);
+    expect(markedAsLost(regions.heal())).toEqual([]);
+  });
+
   it('is a lost side if each attempt missed another delete', () => {
     const regions = scenario(counter(), 'delete-wins')
       .delete('eu')

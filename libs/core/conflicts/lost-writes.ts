@@ -11,6 +11,9 @@ import { everyField } from './conflicts.js';
  * three times. All three updates lose, but the state remembers only the last. So this file compares the events themselves: a write
  * loses against a winning removal at its place if neither had seen the other. A retried command has several events, its attempts,
  * and loses only if all of them do.
+ *
+ * A removal that has seen one attempt removes the others too. That alone is no loss, because its user has seen the write. But the
+ * attempt may already have lost against another removal, and then no read showed it. So one winner must have seen no attempt.
  */
 
 type Stamp = Pick<Event, 'dot' | 'context'>;
@@ -67,15 +70,19 @@ export class LostWrites {
   /** Whether each attempt of an added event's command lost against another added event. All attempts of these events must be added. */
   isLost(write: Event): boolean {
     const attempts = this.stampsOf(write.dot);
-    return this.placesOf(write).writes.some((places) =>
-      attempts.every((attempt) => places.some((place) => this.losesAt(attempt, place))),
+    const allDots = attemptsOf(write.dot, this.attempts);
+    return this.placesOf(write).writes.some(
+      (places) =>
+        attempts.every((attempt) => places.some((place) => this.losesAt(attempt, place, [attempt.dot]))) &&
+        attempts.some((attempt) => places.some((place) => this.losesAt(attempt, place, allDots))),
     );
   }
 
-  private losesAt(attempt: Stamp, place: string): boolean {
+  /** Whether the attempt has missed a removal at the place that has seen none of the `unseen` attempts. */
+  private losesAt(attempt: Stamp, place: string, unseen: readonly Dot[]): boolean {
     return (this.removals.get(place) ?? []).some((removal) => {
       const ofRemoval = this.stampsOf(removal);
-      if (ofRemoval.some((one) => this.hasSeenCommand(one, attempt.dot))) return false;
+      if (ofRemoval.some((one) => unseen.some((dot) => hasSeen(one, dot)))) return false;
       const affecting = ofRemoval.filter((one) => place === everyField || this.affects(one, attempt));
       return affecting.length > 0 && !affecting.some(({ dot }) => hasSeen(attempt, dot));
     });

@@ -437,6 +437,24 @@ describe('the history', () => {
     expect(await lostNotes()).toEqual(['x', 'x']);
   });
 
+  it('marks a retried write if a second delete had seen only the attempt that lost to the first', async () => {
+    await start();
+    const retried = { entity: task, mutationId: world.newMutationId('eu'), note: 'retried' };
+    world.links.isolate('eu', ['ap', 'us']);
+    await write('us', [], { entity: task, kind: 'delete' });
+    await world.clock.until(() => storedDots(task).length === 1, 'ap has the delete');
+    world.links.healAll();
+    world.links.isolate('us', ['ap', 'eu']);
+    for (const region of ['eu', 'us']) {
+      await write(region, [tag('add', 'x')], retried);
+      await write(region, [set('title', region)], { entity: task, note: 'later' });
+    }
+    await world.clock.until(() => storedDots(task).length === 3, 'ap has the writes of eu');
+    await write('ap', [], { entity: task, kind: 'delete' });
+    world.links.healAll();
+    expect(await lostNotes(task)).toEqual(['later', 'later', 'retried', 'retried']);
+  });
+
   it('does not mark a command of which one attempt had seen the delete', async () => {
     await start();
     await write('eu', [set('title', 'seen')], { entity: task });

@@ -35,38 +35,44 @@ export async function findLostWrites(
   const add = (events: readonly Event[]): void => {
     for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
   };
+  async function* otherAttempts(commands: readonly Dot[]): AsyncGenerator<readonly Event[]> {
+    const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
+    const missing = withoutRepeats(attempts.filter((dot) => !lost.has(dot)));
+    for (let from = 0; from < missing.length; from += firstPageEvents) {
+      const read = await entityLog.eventsOf(logged, missing.slice(from, from + firstPageEvents));
+      if (read.kind !== 'events') throw errorOf(read);
+      yield read.events;
+    }
+  }
   add(page);
-  await scanConcurrent(entityLog, logged, page, (events) =>
+  // Another attempt can have lost against a removal that the attempt on the page had seen.
+  const stamps: Pick<Event, 'dot' | 'context'>[] = [...page];
+  for await (const events of otherAttempts(lost.dots)) {
+    add(events);
+    stamps.push(...events.map(({ dot, context }) => ({ dot, context })));
+  }
+  await scanConcurrent(entityLog, logged, stamps, (events) =>
     add(events.filter((event) => lost.canDefeat(event, places))),
   );
-  const commands = [...present.deletes, ...lost.dots];
-  const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
-  const missing = withoutRepeats(attempts.filter((dot) => !lost.has(dot)));
-  for (let from = 0; from < missing.length; from += firstPageEvents) {
-    const read = await entityLog.eventsOf(logged, missing.slice(from, from + firstPageEvents));
-    if (read.kind !== 'events') throw errorOf(read);
-    add(read.events);
-  }
+  for await (const events of otherAttempts([...present.deletes, ...lost.dots])) add(events);
   return new Set(page.filter((event) => lost.isLost(event)));
 }
 
 /**
- * Passes the events that may be concurrent with the page to `add`. The scan begins above the events that the whole page
- * had seen, and ends with events that have seen all attempts of its commands.
+ * Passes the events that may be concurrent with the attempts to `add`. The scan begins above the events that all of them
+ * had seen, and ends with events that have seen them all.
  */
 async function scanConcurrent(
   entityLog: EntityLog,
   logged: LoggedEntity,
-  page: readonly Event[],
+  attempts: readonly Pick<Event, 'dot' | 'context'>[],
   add: (events: readonly Event[]) => void,
 ): Promise<void> {
   const found = await entityLog.baseSnapshot(logged);
   if (found.kind !== 'found') throw errorOf(found);
   const compacted = found.baseSnapshot.state.seen;
-  const seenByAll = page.map(({ context }) => context).reduce(intersection);
-  const whole = page
-    .flatMap(({ dot }) => attemptsOf(dot, logged.present.attempts))
-    .reduce(withDot, emptyVector);
+  const seenByAll = attempts.map(({ context }) => context).reduce(intersection);
+  const whole = attempts.map(({ dot }) => dot).reduce(withDot, emptyVector);
   let isPast = false;
   const visit = (events: readonly Event[]): void => {
     add(events);
