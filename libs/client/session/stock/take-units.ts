@@ -126,7 +126,7 @@ async function takeParts<T>(
   const rejection = rejectionAmong(spent);
   if (rejection?.code === 'mutation_reused') throw otherUnits(purpose, rejection);
   if (spent[0] instanceof AtollError) throw spent[0];
-  // A partitioned region stores the spends of a retry as new writes, so the lookup counts too.
+  // A partitioned region does not report a retry as replayed. A region that does not respond may have the earlier spend.
   const mayBeRetry =
     earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
   const taken = await holdAllOrNone(context, first, parts, { spent, mayBeRetry });
