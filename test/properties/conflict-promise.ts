@@ -237,7 +237,7 @@ function judgeField(
           !includesCommand(attempt.context, left) && areConcurrent(left, { ...command, attempts: unseen })
         );
       });
-    // A winner may have seen another attempt, which had lost by then.
+    // A winner may have seen another attempt, but not while it was shown: that case has returned above.
     const { attempts } = command;
     if (attempts.every((one) => loses(one, [one])) && attempts.some((one) => loses(one, attempts)))
       return 'behind a named write';

@@ -196,6 +196,15 @@ describe('a retried write', () => {
     expect(markedAsLost(regions.heal())).toEqual([]);
   });
 
+  it('is not marked as lost if a region deleted an attempt that it showed', () => {
+    const regions = scenario(counter(), 'delete-wins')
+      .delete('ap')
+      .write('us', increment(1), first)
+      .delete('us')
+      .write('ap', increment(1), first);
+    expect(markedAsLost(regions.heal())).toEqual([]);
+  });
+
   it('is a lost side if each attempt missed another delete', () => {
     const regions = scenario(counter(), 'delete-wins')
       .delete('eu')

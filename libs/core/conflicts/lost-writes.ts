@@ -1,4 +1,4 @@
-import { dotKey, type Dot } from '../clocks/dot.js';
+import { dotKey, type Actor, type Dot } from '../clocks/dot.js';
 import { getOrPut } from '../encoding/collections.js';
 import { attemptsOf, type AttemptsByDot } from '../crdt/attempts.js';
 import { findPolicy } from '../crdt/field-key.js';
@@ -12,8 +12,11 @@ import { everyField } from './conflicts.js';
  * loses against a winning removal at its place if neither had seen the other. A retried command has several events, its attempts,
  * and loses only if all of them do.
  *
- * A removal that has seen one attempt removes the others too. That alone is no loss, because its user has seen the write. But the
- * attempt may already have lost against another removal, and then no read showed it. So one winner must have seen no attempt.
+ * A removal that has seen one attempt removes the others too. That is no loss if its region showed the write. But here eu no longer
+ * showed it at delete 2, because attempt 1 had lost against delete 1. So the write is lost:
+ *
+ *     us:  delete 1, attempt 2
+ *     eu:  attempt 1, receives delete 1, delete 2
  */
 
 type Stamp = Pick<Event, 'dot' | 'context'>;
@@ -67,25 +70,51 @@ export class LostWrites {
     return [...this.stamps.values()].map(({ dot }) => dot);
   }
 
+  /** The added updates that remove one of the places. */
+  updatesRemoving(places: ReadonlySet<string>): readonly Stamp[] {
+    const dots = [...places].flatMap((place) =>
+      place === everyField ? [] : (this.removals.get(place) ?? []),
+    );
+    return dots.flatMap((dot) => this.stampsOf(dot));
+  }
+
   /** Whether each attempt of an added event's command lost against another added event. All attempts of these events must be added. */
   isLost(write: Event): boolean {
     const attempts = this.stampsOf(write.dot);
-    const allDots = attemptsOf(write.dot, this.attempts);
-    return this.placesOf(write).writes.some(
-      (places) =>
-        attempts.every((attempt) => places.some((place) => this.losesAt(attempt, place, [attempt.dot]))) &&
-        attempts.some((attempt) => places.some((place) => this.losesAt(attempt, place, allDots))),
-    );
+    return this.placesOf(write).writes.some((places) => {
+      const winners = new Map<Stamp, readonly Dot[]>();
+      const isHiddenAt = (event: Stamp, attempt: Stamp): boolean =>
+        getOrPut(winners, attempt, () => this.firstWinnersOver(attempt, places)).some((dot) =>
+          hasSeen(event, dot),
+        );
+      const isShownAt = (event: Stamp): boolean =>
+        attempts.some((attempt) => hasSeen(event, attempt.dot) && !isHiddenAt(event, attempt));
+      return attempts.every((attempt) => {
+        for (const removal of this.winnersOver(attempt, places))
+          if (!this.stampsOf(removal).some(isShownAt)) return true;
+        return false;
+      });
+    });
   }
 
-  /** Whether the attempt has missed a removal at the place that has seen none of the `unseen` attempts. */
-  private losesAt(attempt: Stamp, place: string, unseen: readonly Dot[]): boolean {
-    return (this.removals.get(place) ?? []).some((removal) => {
-      const ofRemoval = this.stampsOf(removal);
-      if (ofRemoval.some((one) => unseen.some((dot) => hasSeen(one, dot)))) return false;
-      const affecting = ofRemoval.filter((one) => place === everyField || this.affects(one, attempt));
-      return affecting.length > 0 && !affecting.some(({ dot }) => hasSeen(attempt, dot));
-    });
+  /** The first winner of each actor. An event that has seen any winner has seen one of these. */
+  private firstWinnersOver(attempt: Stamp, places: readonly string[]): readonly Dot[] {
+    const first = new Map<Actor, Dot>();
+    for (const winner of this.winnersOver(attempt, places))
+      for (const dot of attemptsOf(winner, this.attempts))
+        if (dot.seq < (first.get(dot.actor)?.seq ?? Infinity)) first.set(dot.actor, dot);
+    return [...first.values()];
+  }
+
+  /** The removals at the places that are concurrent with the attempt. */
+  private *winnersOver(attempt: Stamp, places: readonly string[]): Generator<Dot> {
+    for (const place of places)
+      for (const removal of this.removals.get(place) ?? []) {
+        const ofRemoval = this.stampsOf(removal);
+        if (ofRemoval.some((one) => hasSeen(one, attempt.dot))) continue;
+        const affecting = ofRemoval.filter((one) => place === everyField || this.affects(one, attempt));
+        if (affecting.length > 0 && !affecting.some(({ dot }) => hasSeen(attempt, dot))) yield removal;
+      }
   }
 
   /**

@@ -455,6 +455,18 @@ describe('the history', () => {
     expect(await lostNotes(task)).toEqual(['later', 'later', 'retried', 'retried']);
   });
 
+  it('does not mark an add whose concurrent removal had missed an earlier delete', async () => {
+    await start();
+    await apart(async () => {
+      await write('eu', [], { entity: task, kind: 'delete' });
+      await write('eu', [tag('add', 'x')], { entity: task, note: 'eu' });
+      await write('eu', [], { entity: task, kind: 'delete' });
+      await write('us', [tag('add', 'x')], { entity: task, note: 'us' });
+      await write('us', [tag('remove', 'x')], { entity: task });
+    });
+    expect(await lostNotes(task)).toEqual(['us']);
+  });
+
   it('does not mark a command of which one attempt had seen the delete', async () => {
     await start();
     await write('eu', [set('title', 'seen')], { entity: task });

@@ -55,12 +55,21 @@ export async function findLostWrites(
     add(events.filter((event) => lost.canDefeat(event, places))),
   );
   for await (const events of otherAttempts([...present.deletes, ...lost.dots])) add(events);
+  // With delete-wins, a removal cannot defeat a write after a delete that it has missed. Such a delete can precede the whole page.
+  const removals =
+    type.onDelete === 'delete-wins' && present.deletes.length > 0 ? lost.updatesRemoving(places) : [];
+  if (removals.length > 0) {
+    await scanConcurrent(entityLog, logged, removals, (events) =>
+      add(events.filter(({ kind }) => kind === 'delete')),
+    );
+    for await (const events of otherAttempts(lost.dots)) add(events);
+  }
   return new Set(page.filter((event) => lost.isLost(event)));
 }
 
 /**
- * Passes the events that may be concurrent with the attempts to `add`. The scan begins above the events that all of them
- * had seen, and ends with events that have seen them all.
+ * Passes the events that may be concurrent with the attempts to `add`. The scan begins above the events that each
+ * attempt had seen, and ends with events that have seen all attempts.
  */
 async function scanConcurrent(
   entityLog: EntityLog,

@@ -129,9 +129,10 @@ export class ConflictChecks {
       for (const text of listed) check(allowed.delete(text), `${name} have ${key} ${text} too often`);
       for (const text of logged.filter(isInHistory).map(textOf))
         check(!allowed.has(text), `${name} are missing ${key} ${text}`);
-      // A past conflict can be compacted after it was listed. Its sides then came from their events, and a delete has no value.
-      for (const { sides } of all.filter((one) => entityKey(one.entity) === key && isInHistory(one)))
+      for (const { sides, metBy } of all.filter((one) => entityKey(one.entity) === key))
         for (const { dot, changes } of sides) {
+          // A past conflict can be compacted after it was listed. Its sides then came from their events, and a delete has no value.
+          if (changes.length === 0 && !isInHistory({ metBy })) continue;
           const side = events.find((event) => sameDot(event.dot, dot))!;
           if (!sources.every((database) => compactedFrom(database).events.has(formatDot(dot, side.shard))))
             continue;
