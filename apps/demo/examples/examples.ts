@@ -10,7 +10,7 @@ import {
 
 const cart: Example = {
   name: 'cart',
-  summary: 'concurrent adds survive; a removal removes only what its region had seen',
+  summary: 'concurrent adds survive; eu removes the 1 tea that it has seen, while us adds 3 more',
   entity: (client) => ({ type: 'cart', id: client.id('cart') }),
   prepare: (client) => client.write(client.regions[0], cart.entity(client), line('tea', 1), line('cup', 2)),
   async whilePartitioned(client) {
@@ -271,7 +271,7 @@ const paymentOutcomes = new WeakMap<ExampleClient, { rejected: number; captured:
 const payment: Example = {
   name: 'payment',
   summary:
-    'captured once, although all regions try at the same time; without a majority, a region rejects strong reads',
+    'captured once, although all regions try; without a majority, only local reads (shown here) succeed',
   entity: (client) => ({ type: 'payment', id: client.id('payment') }),
   prepare: (client) => client.write(client.regions[0], payment.entity(client), ...set({ cents: 4_200 })),
   async whilePartitioned(client) {
