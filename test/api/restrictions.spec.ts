@@ -146,6 +146,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     ...level,
     acks: optional,
     note: restrictsNothing,
+    purpose: restrictsNothing,
     event: restrictsNothing,
     metadata: restrictsNothing,
   } as const;

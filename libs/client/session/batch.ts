@@ -4,6 +4,7 @@ import { AtollError, RequestRejected } from '../errors.js';
 import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
 import { checkedOptions } from './guard.js';
 import {
+  checkedPurpose,
   checkWholeValues,
   encodeChange,
   explainRejection,
@@ -13,6 +14,7 @@ import {
   writtenOf,
   type AnyChange,
   type EncodedChange,
+  type Purpose,
   type WaitOptions,
   type Written,
 } from './changes.js';
@@ -36,15 +38,18 @@ interface Entry {
 /** See `Session.batch`. Each change has the mutation id that it would have alone. */
 export async function batch(
   context: SessionContext,
-  changes: readonly AnyChange[],
+  changes: readonly (AnyChange & Purpose)[],
   given: WaitOptions = {},
 ): Promise<readonly BatchOutcome[]> {
   const options = checkedOptions(given, waitOptionNames);
   // An invalid change must throw before another one has taken a step.
-  const checked = changes.map((change) => ({ change, encoded: encodeChange(change) }));
-  const entries = checked.map(({ change, encoded }): Entry => {
+  const checked = changes.map((one) => {
+    const { purpose, ...change } = checkedOptions(one);
+    return { change, encoded: encodeChange(change), purpose: checkedPurpose(purpose) };
+  });
+  const entries = checked.map(({ change, encoded, purpose }): Entry => {
     const { note } = change;
-    const step = context.steps.nextWrite(subjectOf(encoded), [encoded]);
+    const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
     const mutationId = context.mutationId(step.name);
     return {
       change: { ...encoded, mutationId, ...(note !== undefined && { note }) },

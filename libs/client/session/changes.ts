@@ -7,8 +7,8 @@ import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { EntityOperation, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
-import { checkedOptions, checkConditions, requiredVersion, type Inputs } from './guard.js';
-import { operationsOf } from './operations-of.js';
+import { checkedOptions, checkConditions, checkText, requiredVersion, type Inputs } from './guard.js';
+import { innermostOf, operationsOf } from './operations-of.js';
 import type { FieldList, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
 
@@ -48,6 +48,21 @@ export interface WaitOptions {
 export interface Note {
   /** Why the change is made, at most 500 characters. The history shows it. */
   readonly note?: string;
+}
+
+export interface Purpose {
+  /**
+   * Distinguishes the write from others of the same request to the same fields, for example `refund 17`. Each attempt of the
+   * request must give the same purpose. Without it, the order of these writes identifies them. It is not stored.
+   */
+  readonly purpose?: string | undefined;
+}
+
+/** @throws AtollError `invalid_request` */
+export function checkedPurpose(purpose: Purpose['purpose']): string | undefined {
+  if (purpose === undefined) return undefined;
+  checkText('purpose', purpose);
+  return String(purpose);
 }
 
 export interface Restoring {
@@ -283,11 +298,11 @@ export async function checkWholeValues(
  * same time, and in another order when the request is retried.
  */
 export function subjectOf({ type, id, kind, operations }: EncodedChange): readonly Json[] {
-  return [
-    type,
-    id,
-    kind === 'delete' ? kind : operations.map(({ field, op, key = null }) => [field, op, key]),
-  ];
+  const placeOf = (operation: FieldOperation): Json => {
+    const { field, op, key = null } = operation;
+    return [field, op, key, ...innermostOf(operation).keys.slice(1).map(String)];
+  };
+  return [type, id, kind === 'delete' ? kind : operations.map(placeOf)];
 }
 
 export function writtenOf(write: Pick<WriteResult, keyof Written>): Written {
@@ -299,14 +314,14 @@ export function writtenOf(write: Pick<WriteResult, keyof Written>): Written {
 export async function transact(
   context: SessionContext,
   changes: readonly AnyChange[],
-  given: WaitOptions & Note = {},
+  given: WaitOptions & Note & Purpose = {},
 ): Promise<readonly Written[]> {
-  const { note, ...options } = checkedOptions(given, [...waitOptionNames, 'note']);
+  const { note, purpose, ...options } = checkedOptions(given, [...waitOptionNames, 'note', 'purpose']);
   const encoded = changes.map(encodeChange);
   if (encoded.length === 0) return [];
   // Sorted: a retried request that lists the changes in another order must not get another id.
   const subjects = encoded.map((change) => canonicalText(subjectOf(change))).toSorted();
-  const step = context.steps.nextWrite(['transaction', subjects], encoded);
+  const step = context.steps.nextWrite(['transaction', subjects], encoded, checkedPurpose(purpose));
   const mutationId = context.mutationId(step.name);
   try {
     const result = await context.write(encoded, options, (region, call) =>

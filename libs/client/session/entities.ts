@@ -12,6 +12,7 @@ import {
 } from '../restore/restore-side.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
 import {
+  checkedPurpose,
   checkWholeValues,
   encodeChange,
   explainRejection,
@@ -24,6 +25,7 @@ import {
   type Conditions,
   type Note,
   type Operations,
+  type Purpose,
   type Restoring,
   type ReturnedFields,
   type Returning,
@@ -73,12 +75,17 @@ import type { FieldList, QueryArguments, Select, Selected } from './selection.js
 import type { SessionContext } from './session-context.js';
 import { regionOfReservation } from './stock/with-reservation.js';
 
-type ChangeOptions<E, B = Basis> = Conditions<B> & WaitOptions & Note & Restoring & Annotated<EventInput<E>>;
-type CreateOptions<E> = Partial<Inputs> & WaitOptions & Note & Annotated<EventInput<E>>;
-type DeleteOptions<E> = Omit<Conditions, 'basedOn'> & WaitOptions & Note & Annotated<EventInput<E>>;
+type ChangeOptions<E, B = Basis> = Conditions<B> &
+  WaitOptions &
+  Note &
+  Purpose &
+  Restoring &
+  Annotated<EventInput<E>>;
+type CreateOptions<E> = Partial<Inputs> & WaitOptions & Note & Purpose & Annotated<EventInput<E>>;
+type DeleteOptions<E> = Omit<Conditions, 'basedOn'> & WaitOptions & Note & Purpose & Annotated<EventInput<E>>;
 type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 
-interface RestoreOptions<E> extends WaitOptions, Note, Annotated<EventInput<E>> {
+interface RestoreOptions<E> extends WaitOptions, Note, Purpose, Annotated<EventInput<E>> {
   /** The read of the entity that the user saw. */
   readonly basedOn: Pick<Read<E>, 'value' | 'version'>;
   /**
@@ -380,6 +387,7 @@ export class Entities<E> implements EntityApi<E> {
         region.list(type, { after: after ?? undefined, limit, select: selectParameter(select) }, call),
       ({ entities }) => entities.map(({ id }) => id),
     );
+    context.steps.warnings?.noteList();
     context.seenOf(type).noteList(after ?? undefined, result, select);
     const entities = result.entities.map((entity) => readOf<E>(entity, source) as Found<E>);
     return { entities, next: result.next, ...source };
@@ -397,6 +405,7 @@ export class Entities<E> implements EntityApi<E> {
 
   query<Result>(index: string, query: unknown = {}, loop?: QueryLoop): Promise<Result> {
     const { context, type } = this;
+    context.steps.warnings?.noteList();
     const read = (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
     const given = query as AnyQuery & AnyInclude;
     return readIncluding(context, type, given, read, ({ entities }) => entities) as Promise<Result>;
@@ -578,12 +587,12 @@ export class Entities<E> implements EntityApi<E> {
   private writeReturning<R extends ReturnedFields<E>>({
     returning,
     ...change
-  }: AnyChange & WaitOptions & Returning<R>): Promise<WrittenWith<E, R>> {
+  }: AnyChange & WaitOptions & Purpose & Returning<R>): Promise<WrittenWith<E, R>> {
     return this.write(change, { returning }) as Promise<WrittenWith<E, R>>;
   }
 
   private async write(
-    { consistency, acks, maxWaitMillis, ...change }: AnyChange & WaitOptions,
+    { consistency, acks, maxWaitMillis, purpose, ...change }: AnyChange & WaitOptions & Purpose,
     given: {
       readonly mutationId?: string | undefined;
       readonly region?: string | undefined;
@@ -600,7 +609,7 @@ export class Entities<E> implements EntityApi<E> {
     let { mutationId } = given;
     let step: WriteStep | undefined;
     if (mutationId === undefined) {
-      step = context.steps.nextWrite(subjectOf(encoded), [encoded]);
+      step = context.steps.nextWrite(subjectOf(encoded), [encoded], checkedPurpose(purpose));
       mutationId = context.mutationId(step.name, onlyRegion ?? reservedIn);
     }
     try {

@@ -8,6 +8,7 @@ import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
 import { AtollError, mayHaveTakenEffect } from '../errors.js';
 import { digestOf } from '../request-ids.js';
+import type { PositionWarnings } from './position-warnings.js';
 
 export interface WriteStep {
   readonly name: string;
@@ -55,7 +56,8 @@ const loopCodes: ReadonlySet<string> = new Set(['precondition_failed', 'mutation
 const runs = new AsyncLocalStorage<readonly Run[]>();
 
 /**
- * Gives a step the same name in each attempt of a request: what it changes, and how many steps did that before.
+ * Gives a step the same name in each attempt of a request: what it changes, its purpose, and how many such steps came
+ * before.
  *
  * Attempts fail at different places, so failures must not change the names. A call that repeats a failed one therefore takes its
  * step. A repeated `take` also repeats the writes of its work that had succeeded. So each run of such work counts from 1, under the
@@ -65,19 +67,24 @@ export class RequestSteps {
   private readonly counts = new WeakMap<Run | RequestSteps, Map<string, number>>();
   private readonly failures = new Map<string, Failure[]>();
 
-  /** @param hasKey a session without a key may live as long as its process, and needs no names */
+  /**
+   * @param hasKey a session without a key may live as long as its process, and needs no names
+   * @param warnings absent if the session belongs to no request
+   */
   constructor(
     private readonly hasKey: boolean,
     private readonly owner: StepOwner = { request: {} },
+    readonly warnings?: PositionWarnings,
   ) {}
 
   next(...changed: readonly Json[]): string {
     return this.hasKey ? this.newStep(canonicalText(changed)).name : '';
   }
 
-  nextWrite(changed: readonly Json[], changes: readonly TransactionChange[]): WriteStep {
-    if (!this.hasKey) return { name: '', failed: () => undefined };
-    const subject = canonicalText(changed);
+  nextWrite(changed: readonly Json[], changes: readonly TransactionChange[], purpose?: string): WriteStep {
+    const forget = this.warnings?.checkWrite(changes, purpose);
+    if (!this.hasKey) return { name: '', failed: () => forget?.() };
+    const subject = canonicalText(purpose === undefined ? changed : [...changed, purpose]);
     const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
     const isEqual = ({ content }: Failure) => content !== undefined && content === contentOf(changes);
@@ -89,6 +96,7 @@ export class RequestSteps {
     return {
       name: step.name,
       failed: (error) => {
+        forget?.();
         if (!(error instanceof AtollError)) return;
         // A session gets `session_lost_writes` only once, so the same write can succeed afterwards.
         const canSucceedLater = error.retryable || error.code === 'session_lost_writes';
@@ -112,7 +120,9 @@ export class RequestSteps {
     work: (name: string) => Promise<T>,
     shouldRepeat?: (failedRuns: number) => Promise<boolean>,
   ): Promise<T> {
-    if (!this.hasKey) return work('');
+    const { warnings } = this;
+    const runWork = warnings ? (name: string) => warnings.within(changed, () => work(name)) : work;
+    if (!this.hasKey) return runWork('');
     const subject = canonicalText(changed);
     const step = this.takeFailed(subject, (failure) => failure.content === content) ?? this.newStep(subject);
     const { request, deployment = '' } = this.owner;
@@ -124,7 +134,7 @@ export class RequestSteps {
       const run: Run = { request, prefix, parent: this.currentRun, state: 'running' };
       step.lastRun = run;
       try {
-        return await runs.run([run, ...outer], work, step.name);
+        return await runs.run([run, ...outer], runWork, step.name);
       } catch (error) {
         if (!mayHaveTakenEffect(error)) throw error;
         if (error instanceof AtollError && (await shouldRepeat?.(count))) continue;

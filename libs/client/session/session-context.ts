@@ -10,6 +10,7 @@ import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
 import { checkedOptions } from './guard.js';
+import { PositionWarnings } from './position-warnings.js';
 import { Scans } from './query/scans.js';
 import { RequestSteps, type StepOwner } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
@@ -115,7 +116,9 @@ export class SessionContext {
         ids: request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content'])),
       };
     this.canBeRetried = lateSender?.hasKey ?? this.ids !== undefined;
-    this.steps = new RequestSteps(this.canBeRetried, lateSender);
+    const owner = lateSender ?? (request ? { request: {} } : undefined);
+    const warnings = owner && new PositionWarnings(owner.request, lateSender?.deployment);
+    this.steps = new RequestSteps(this.canBeRetried, owner, warnings);
   }
 
   seenOf(type: string): SeenEntities {
@@ -132,6 +135,7 @@ export class SessionContext {
   }
 
   newId(purpose: string): string {
+    this.steps.warnings?.checkNewId(purpose);
     return this.ids?.entityIdOf(this.steps.next('new id', purpose)) ?? randomUUID();
   }
 

@@ -5,6 +5,7 @@ import {
   type AnyChange,
   type EntityChange,
   type Note,
+  type Purpose,
   type WaitOptions,
   type Written,
 } from './changes.js';
@@ -47,7 +48,7 @@ type ChangeOf<S, Names, Guarded> = unknown extends S
     }[NamesOf<S>];
 
 /** One change of `Session.batch`. `S` is the type of the schema. */
-export type BatchChange<S, Guarded = never> = ChangeOf<S, string, Guarded> & Note;
+export type BatchChange<S, Guarded = never> = ChangeOf<S, string, Guarded> & Note & Purpose;
 /** One change of `Session.transact`. */
 export type TransactionChange<S, Guarded = never> = ChangeOf<S, StrongNamesOf<S>, Guarded>;
 
@@ -75,7 +76,7 @@ interface SessionApi<S, Guarded> {
    * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the calls.
    * The sender of the request can compute them, so do not use them as secrets. Without a key, they are random.
    *
-   * @param purpose distinguishes calls that a retried request can make in another order, for example in `Promise.all`
+   * @param purpose distinguishes calls that a retry can skip or make in another order, for example in a loop over a query
    */
   newId(purpose?: string): string;
   /**
@@ -114,7 +115,7 @@ interface SessionApi<S, Guarded> {
    */
   transact(
     changes: readonly TransactionChange<S, Guarded>[],
-    options?: WaitOptions & Note,
+    options?: WaitOptions & Note & Purpose,
   ): Promise<readonly Written[]>;
   /** Returns methods that write a strong type, and keep the values of some fields unique. */
   unique<T extends StrongNamesOf<S>, Field extends keyof EntityValue<EntitiesOf<S>[T]> & string>(

@@ -7,6 +7,7 @@ import { AtollError, invalidRequest } from '../errors.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
 import { checkedOptions } from './guard.js';
 import {
+  checkedPurpose,
   encodeChange,
   subjectOf,
   type Annotated,
@@ -14,6 +15,7 @@ import {
   type Conditions,
   type EncodedChange,
   type Note,
+  type Purpose,
   type WaitOptions,
 } from './changes.js';
 import { Entities, type EntityApi } from './entities.js';
@@ -39,7 +41,10 @@ export interface UniqueOptions<Type = string, Field = string, Claims = string> {
   readonly normalize?: (value: string, field: string) => string;
 }
 
-type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> & Note & Annotated<EventInput<E>>;
+type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> &
+  Note &
+  Purpose &
+  Annotated<EventInput<E>>;
 
 /** Writes an owner and its claims in one transaction. A retried request takes effect once, even if it sends other values. */
 export interface UniqueApi<E, Field> {
@@ -120,7 +125,7 @@ export class UniqueValues {
     return this.claimIdOf(field, owner.value?.[field]) === claimId ? owner : null;
   }
 
-  private async write({ acks, maxWaitMillis, ...change }: OwnerChange): Promise<void> {
+  private async write({ acks, maxWaitMillis, purpose, ...change }: OwnerChange): Promise<void> {
     const { context } = this;
     const { type, id } = change;
     if (!id.startsWith(this.options.prefix))
@@ -129,7 +134,11 @@ export class UniqueValues {
     if (condition) throw invalidRequest(`a write of unique values does not take ${condition}`);
     // A retried request can find other claims, so the id does not depend on them.
     const encoded = encodeChange({ ...change, ifExists: change.update !== undefined });
-    const step = context.steps.nextWrite(['unique', ...subjectOf(encoded)], [encoded]);
+    const step = context.steps.nextWrite(
+      ['unique', ...subjectOf(encoded)],
+      [encoded],
+      checkedPurpose(purpose),
+    );
     try {
       await this.planAndSend(change, context.mutationId(step.name), { acks, maxWaitMillis });
     } catch (error) {

@@ -1,0 +1,146 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { TransactionChange } from '@atoll/api/types.js';
+import { digestOf } from '../request-ids.js';
+import { warnOncePerCallSite } from '../warn-once.js';
+import { innermostOf } from './operations-of.js';
+
+/** One execution of the work of `retry`, `take` and similar calls. */
+interface Run {
+  readonly request: object;
+  /** What the run and those around it are for, without their counts. */
+  readonly path: string;
+  readonly parent: Run | undefined;
+  hasFailed: boolean;
+  hasEnded: boolean;
+}
+
+/** Two such operations with equal arguments have twice the effect of one. So a region cannot notice that one has the id of another. */
+const relativeOperators: ReadonlySet<unknown> = new Set([
+  ...['increment', 'spend', 'refund', 'splice'],
+  ...['reserve', 'transfer'],
+]);
+
+/** A job or a stream can run for a long time. After so many uses, the check begins again. */
+const usesMax = 10_000;
+const listRead = 'list';
+const guide = 'See "Handlers that are safe to repeat" in docs/guides/writing.md.';
+
+/** The runs around the calling code, innermost first. */
+const runs = new AsyncLocalStorage<readonly Run[]>();
+/** The sessions of a request share their uses: a list of one deployment can decide the calls of `newId` in another. */
+const usesOfRequests = new WeakMap<object, Map<string, Run | undefined>>();
+
+/**
+ * Warns if only the order of two steps of a request distinguishes them. A retry that skips one, or makes them in another order,
+ * then gives one the id of the other.
+ *
+ * It does not use the names of the steps, so it also works without an idempotency key. A call that has failed does not count,
+ * because the handler may repeat it.
+ */
+export class PositionWarnings {
+  /** What the request has done, each with the run that did it. */
+  private readonly uses: Map<string, Run | undefined>;
+
+  constructor(
+    private readonly request: object,
+    private readonly deployment = '',
+  ) {
+    this.uses = usesOfRequests.get(request) ?? new Map<string, Run | undefined>();
+    usesOfRequests.set(request, this.uses);
+  }
+
+  /**
+   * @param changes those of one command
+   * @returns a function to call if the command fails
+   */
+  checkWrite(changes: readonly TransactionChange[], purpose: string | undefined): () => void {
+    // The other entities of a transaction distinguish it, as a purpose does.
+    const entities =
+      changes.length > 1 ? digestOf(changes.map(({ type, id }) => `${type}/${id}`).toSorted()) : '';
+    const fields = new Map<string, string>();
+    for (const { type, id, operations = [] } of changes)
+      for (const operation of operations) {
+        const { op, keys } = innermostOf(operation);
+        if (relativeOperators.has(op))
+          fields.set(
+            this.useOf([purpose ?? '', entities, type, id, operation.field, ...keys]),
+            `${type}.${operation.field}`,
+          );
+      }
+    const [, repeated] = [...fields].find(([use]) => this.has(use)) ?? [];
+    if (repeated !== undefined)
+      warn(
+        `A request changes ${repeated} of one entity twice, ${describePurpose(purpose)}. ` +
+          'If its retry skips one change, or makes them in another order, a change can be lost or made twice. ' +
+          'Give each write its own purpose: update(id, fields, { purpose: `refund ${meeting.id}` }).',
+      );
+    const added = [...fields.keys()].filter((use) => !this.has(use));
+    for (const use of added) this.add(use);
+    return () => {
+      for (const use of added) this.uses.delete(use);
+    };
+  }
+
+  noteList(): void {
+    if (!this.has(listRead)) this.add(listRead);
+  }
+
+  checkNewId(purpose: string): void {
+    const use = this.useOf([purpose]);
+    if (!this.has(use)) this.add(use);
+    else if (this.has(listRead))
+      warn(
+        `A request that has read a query or a list calls newId() twice, ${describePurpose(purpose)}. ` +
+          'If its retry finds other entities, it uses the same id for another one. ' +
+          'Give each call its own purpose: newId(`copy of ${card.id}`).',
+      );
+  }
+
+  /** Runs work whose steps are named after `subject`. */
+  async within<T>(subject: readonly unknown[], work: () => Promise<T>): Promise<T> {
+    const { request, currentRun: parent } = this;
+    const run: Run = { request, parent, path: this.useOf(subject), hasFailed: false, hasEnded: false };
+    // Without the filter, the list would grow for ever if each job starts the next one.
+    const outer = runs.getStore()?.filter(({ hasEnded }) => !hasEnded) ?? [];
+    try {
+      return await runs.run([run, ...outer], work);
+    } catch (error) {
+      run.hasFailed = true;
+      throw error;
+    } finally {
+      run.hasEnded = true;
+    }
+  }
+
+  private get currentRun(): Run | undefined {
+    return runs.getStore()?.find(({ request }) => request === this.request);
+  }
+
+  private useOf(parts: readonly unknown[]): string {
+    return `${this.currentRun?.path ?? ''}${JSON.stringify([this.deployment, ...parts.map(String)])}`;
+  }
+
+  /** A branch of a failed run can continue while the next run does the same. */
+  private has(use: string): boolean {
+    return this.uses.has(use) && !isInFailed(this.uses.get(use)) && !isInFailed(this.currentRun);
+  }
+
+  private add(use: string): void {
+    const { uses, currentRun } = this;
+    if (isInFailed(currentRun)) return;
+    if (uses.size === usesMax) uses.clear();
+    uses.set(use, currentRun);
+  }
+}
+
+function isInFailed(run: Run | undefined): boolean {
+  return run !== undefined && (run.hasFailed || isInFailed(run.parent));
+}
+
+function describePurpose(purpose: string | undefined): string {
+  return purpose ? 'with the same purpose' : 'without a purpose';
+}
+
+function warn(message: string): void {
+  warnOncePerCallSite('ATOLL_MISSING_PURPOSE', `${message} ${guide}`);
+}
