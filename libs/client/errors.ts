@@ -88,22 +88,32 @@ export class NoResponse extends AtollError {
 }
 
 /**
- * A call to another service may have taken effect: it timed out, or failed with a status such as 500. The code is `unavailable`,
- * and it is `retryable`, so `take` and `withReservation` keep their units. The message leaves out `cause`, because users see it.
+ * A call to another service, or the work of `take` or `withReservation`, failed with an error that is no
+ * declared rejection. So this or another attempt may have taken effect. The code is `unavailable`, and it is
+ * `retryable`. `cause` has the original error, which the message leaves out.
  */
 export class OutcomeUnknown extends AtollError {
-  constructor(purpose: string, cause?: unknown) {
-    const message = `it is unknown whether the call for "${purpose}" took effect; retry with the same idempotency key`;
-    super('unavailable', message, { retryable: true, cause });
+  /** The message for the caller of your service: it has no advice for developers. */
+  readonly detail: string;
+
+  constructor(purpose: string, cause?: unknown, advice?: string) {
+    const detail = `it is unknown whether the call for "${purpose}" took effect; retry with the same idempotency key`;
+    super('unavailable', advice ? `${detail}. ${advice}` : detail, { retryable: true, cause });
+    this.detail = detail;
   }
 }
 
-/** True for a retryable `AtollError`, also as the `cause` of an application's error, such as an `HttpException` of Nest. */
+/**
+ * True for a retryable `AtollError`, also inside other errors: as the `cause` of an `HttpException` of Nest,
+ * or in an `AggregateError` or a `SuppressedError`.
+ */
 export function mayHaveTakenEffect(thrown: unknown): boolean {
-  const seen = new Set<Error>();
-  for (let error = thrown; error instanceof Error && !seen.has(error); error = error.cause) {
-    if (error instanceof AtollError) return error.retryable;
-    seen.add(error);
+  // The loop also visits the values that it adds, each once.
+  const found = new Set([thrown]);
+  for (const value of found) {
+    if (value instanceof AtollError && value.retryable) return true;
+    const { cause, errors, error, suppressed } = (value ?? {}) as Record<string, unknown>;
+    for (const inner of [cause, errors, error, suppressed].flat()) found.add(inner);
   }
   return false;
 }

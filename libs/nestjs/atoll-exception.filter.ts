@@ -116,6 +116,7 @@ function detailOf(error: AtollError): string {
   if (error instanceof NoResponse) return 'The data store does not respond. Send the same request again.';
   // The message has the names of the regions, and how much each holds.
   if (error.code === 'insufficient_escrow') return 'There are not enough units.';
+  if (error instanceof OutcomeUnknown) return error.detail;
   return error instanceof RequestRejected ? error.problem.detail : error.message;
 }
 

@@ -496,14 +496,19 @@ describe('taking units', () => {
     ids.map((id) => ({ type: 'stock', id, field: 'units', by: 1 }));
   const left = (id: string) =>
     everywhere(async (session) => (await session.stock.read(id)).value?.units.value);
+  const declinable = <T>(work: () => Promise<T>) => ({
+    work,
+    isRejection: (error: unknown) => String(error).includes('declined'),
+  });
+  const done = declinable(() => Promise.resolve('done'));
 
   it('takes all or none', async () => {
     const [tea, cup] = [await stocked(10), newId()];
     const session = client('us').session();
-    const rejected = session.take('an order', units(tea, cup), () => Promise.resolve('done'));
+    const rejected = session.take('an order', units(tea, cup), done);
     await expect(rejected).rejects.toMatchObject({ code: 'insufficient_escrow' });
     expect(await left(tea)).toEqual([10, 10]);
-    expect(await session.take('an order', units(tea), () => Promise.resolve('done'))).toBe('done');
+    expect(await session.take('an order', units(tea), done)).toBe('done');
     expect(await left(tea)).toEqual([9, 9]);
   });
 
@@ -520,7 +525,7 @@ describe('taking units', () => {
       for (;;) await session.cart.change(tea, { field: 'coupon', op: 'set', value: 'MAY' });
     };
     const failure = await session
-      .take('an order', units(tea), changeUntilExpired)
+      .take('an order', units(tea), declinable(changeUntilExpired))
       .catch((error: unknown) => error);
     expect(await left(tea)).toEqual([10, 10]);
     expect(failure).toMatchObject({ code: 'mutation_expired' });
@@ -533,7 +538,7 @@ describe('taking units', () => {
     const take = () =>
       client('us')
         .session({ request: request(key) })
-        .take('an order', units(tea), () => Promise.resolve('done'));
+        .take('an order', units(tea), done);
     await take();
     await expect.poll(() => Date.now()).toBeGreaterThan(tooOldAtMillis);
     expect(await take()).toBe('done');
@@ -545,7 +550,7 @@ describe('taking units', () => {
     const take = (by: number) =>
       client('eu')
         .session({ request: request(newMutationId('eu')) })
-        .take('an order', [{ type: 'stock', id: tea, field: 'units', by }], () => Promise.resolve('done'));
+        .take('an order', [{ type: 'stock', id: tea, field: 'units', by }], done);
     servers.cut();
     expect([await take(5), await take(5)]).toEqual(['done', 'done']);
     await expect(take(1)).rejects.toMatchObject({ code: 'insufficient_escrow', retryable: false });
@@ -578,7 +583,7 @@ describe('taking units', () => {
     let asked = 0;
     eu.change = (...call) => ((asked += 1) === 1 ? Promise.reject(busy) : change(...call));
     us.change = () => Promise.reject(soldOut);
-    expect(await atoll.session().take('an order', units(tea), () => Promise.resolve('done'))).toBe('done');
+    expect(await atoll.session().take('an order', units(tea), done)).toBe('done');
     expect(asked).toBe(2);
   });
 
@@ -587,12 +592,16 @@ describe('taking units', () => {
     const idempotencyKey = newMutationId('us');
     const first = client('us').session({ request: request(idempotencyKey) });
     const declined = () => Promise.reject(new Error('the card was declined'));
-    await expect(first.take('an order', units(tea), declined)).rejects.toThrow('the card was declined');
+    await expect(first.take('an order', units(tea), declinable(declined))).rejects.toThrow(
+      'the card was declined',
+    );
     for (const region of ['us', 'eu'] as const) {
       let isCharged = false;
       const again = client(region).session({ request: request(idempotencyKey) });
       const charge = async () => void (isCharged = true);
-      await expect(again.take('an order', units(tea), charge)).rejects.toThrow('the card was declined');
+      await expect(again.take('an order', units(tea), declinable(charge))).rejects.toThrow(
+        'the card was declined',
+      );
       expect(isCharged).toBe(false);
     }
     expect(await left(tea)).toEqual([10, 10]);
@@ -602,7 +611,7 @@ describe('taking units', () => {
     const [first, second] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
     const retried = request(newMutationId('us'));
     const checkout = (atoll: AtollClient<Shop>, work: () => Promise<string>) =>
-      atoll.session({ request: retried }).take('an order', units(first, second), work);
+      atoll.session({ request: retried }).take('an order', units(first, second), declinable(work));
     servers.cut();
     const declined = checkout(client('us'), async () => {
       await client('us').session().stock.delete(first);
@@ -625,7 +634,11 @@ describe('taking units', () => {
     servers.cut();
     const attempts = (['us', 'eu', 'us'] as const).map((region) => {
       const session = client(region).session({ request: request(idempotencyKey) });
-      return session.take('an order', units(tea), () => session.cart.change(idempotencyKey, add('paid', 1)));
+      return session.take(
+        'an order',
+        units(tea),
+        declinable(() => session.cart.change(idempotencyKey, add('paid', 1))),
+      );
     });
     await Promise.all(attempts);
     servers.heal();
@@ -647,7 +660,7 @@ describe('taking units', () => {
     ] as const) {
       const taken = client(region)
         .session({ request: request(idempotencyKey) })
-        .take('an order', listed, () => Promise.resolve('done'));
+        .take('an order', listed, done);
       await expect(taken).resolves.toBe('done');
     }
     servers.heal();
@@ -665,9 +678,7 @@ describe('taking units', () => {
     const retried = request(newId());
     const take = (names: readonly string[]) => {
       const listed = units(...names.map((name) => items[name as 'a' | 'b']));
-      return client('us')
-        .session({ request: retried })
-        .take('an order', listed, () => Promise.resolve('done'));
+      return client('us').session({ request: retried }).take('an order', listed, done);
     };
     await take(first);
     await expect(take(second)).rejects.toMatchObject({
@@ -689,8 +700,12 @@ describe('taking units', () => {
     ]) {
       const session = client('us').session({ request: retried });
       for (const order of orders) {
-        const paid = session.take(order, units(tea), () =>
-          isDeclined(order) ? Promise.reject(new Error('declined')) : Promise.resolve('paid'),
+        const paid = session.take(
+          order,
+          units(tea),
+          declinable(() =>
+            isDeclined(order) ? Promise.reject(new Error('declined')) : Promise.resolve('paid'),
+          ),
         );
         await (isDeclined(order)
           ? expect(paid).rejects.toThrow('declined')
@@ -706,8 +721,10 @@ describe('taking units', () => {
     const checkout = (timeoutMillis: number) => {
       const session = client('us', { timeoutMillis }).session({ request: request(idempotencyKey) });
       const pay = { field: 'state', op: 'advance', to: 'paid' } as const;
-      return session.take('an order', units(tea), () =>
-        session.cart.change(idempotencyKey, pay, { acks: 'all', maxWaitMillis: 100 }),
+      return session.take(
+        'an order',
+        units(tea),
+        declinable(() => session.cart.change(idempotencyKey, pay, { acks: 'all', maxWaitMillis: 100 })),
       );
     };
     servers.cut();
@@ -726,7 +743,11 @@ describe('taking units', () => {
       region.change = (entity, ...call) =>
         entity.id === cup ? Promise.reject(new NoResponse('lost', false)) : change(entity, ...call);
     }
-    const taken = atoll.session().take('an order', units(tea, cup), () => Promise.resolve());
+    const taken = atoll.session().take(
+      'an order',
+      units(tea, cup),
+      declinable(() => Promise.resolve()),
+    );
     await expect(taken).rejects.toMatchObject({ code: 'unavailable' });
     expect(await left(tea)).toEqual([10, 10]);
   });
@@ -735,9 +756,7 @@ describe('taking units', () => {
     const [first, second] = [await stocked(2), await stocked(2)].toSorted() as [string, string];
     const idempotencyKey = newMutationId('us');
     const checkout = (atoll: AtollClient<Shop>) =>
-      atoll
-        .session({ request: request(idempotencyKey) })
-        .take('an order', units(first, second), () => Promise.resolve('done'));
+      atoll.session({ request: request(idempotencyKey) }).take('an order', units(first, second), done);
     const atoll = client('us');
     const us = regionOf(atoll, 'us');
     const { change } = us;
@@ -766,9 +785,7 @@ describe('taking units', () => {
     const [first, second] = [await stocked(2), await stocked(2)].toSorted() as [string, string];
     const retried = request(newMutationId('us'));
     const checkout = (region: 'us' | 'eu') =>
-      client(region)
-        .session({ request: retried })
-        .take('an order', units(first, second), () => Promise.resolve('done'));
+      client(region).session({ request: retried }).take('an order', units(first, second), done);
     servers.cut();
     await client('eu').session().stock.change(second, { field: 'units', op: 'spend', by: 1 });
     await checkout('us');
@@ -793,7 +810,7 @@ describe('taking units', () => {
         checkout: (atoll = client('us'), work = () => Promise.resolve('done')) =>
           atoll
             .session({ request: retried })
-            .take('an order', units(first, second), work)
+            .take('an order', units(first, second), declinable(work))
             .catch((error: unknown) => error),
         stock: async () => [(await left(first))[0], (await left(second))[0]],
       };
@@ -872,7 +889,11 @@ describe('taking units', () => {
       for (const atoll of [interrupted(nth, remove, ['us', 'eu']), client('eu')]) {
         const failure = await atoll
           .session({ request: retried })
-          .take('an order', units(first, `${first}b`, third), () => Promise.resolve())
+          .take(
+            'an order',
+            units(first, `${first}b`, third),
+            declinable(() => Promise.resolve()),
+          )
           .catch((error: unknown) => error);
         expect([await left(third), await left(first)]).toEqual([
           [10, 10],
@@ -895,7 +916,11 @@ describe('taking units', () => {
     await doors.us.close();
     const session = client('eu').session({ request: request(newMutationId('eu')) });
     const failure = await session
-      .take('an order', units(tea, 'sold out'), () => Promise.resolve())
+      .take(
+        'an order',
+        units(tea, 'sold out'),
+        declinable(() => Promise.resolve()),
+      )
       .catch((error: unknown) => error);
     await doors.us.open();
     expect(failure).toMatchObject({ code: 'insufficient_escrow', retryable: false });
@@ -906,7 +931,7 @@ describe('taking units', () => {
     const [first, second] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
     const retried = request(newMutationId('us'));
     const checkout = (work: () => Promise<void>) =>
-      client('us').session({ request: retried }).take('an order', units(first, second), work);
+      client('us').session({ request: retried }).take('an order', units(first, second), declinable(work));
     const declined = checkout(async () => {
       await client('us').session().stock.delete(first);
       throw new Error('declined');
@@ -923,12 +948,16 @@ describe('taking units', () => {
     const tea = await stocked(10);
     const declined = client('us')
       .session()
-      .take('an order', units(tea), async () => {
-        expect(await left(tea)).toEqual([9, 9]);
-        servers.cut();
-        await client('eu').session().stock.delete(tea);
-        throw new Error('declined');
-      });
+      .take(
+        'an order',
+        units(tea),
+        declinable(async () => {
+          expect(await left(tea)).toEqual([9, 9]);
+          servers.cut();
+          await client('eu').session().stock.delete(tea);
+          throw new Error('declined');
+        }),
+      );
     await expect(declined).rejects.toThrow('declined');
     servers.heal();
     expect(await left(tea)).toEqual([undefined, undefined]);
@@ -938,13 +967,17 @@ describe('taking units', () => {
     const [tea, cup] = [await stocked(10), await stocked(10)];
     const declined = client('us')
       .session()
-      .take('an order', units(tea, cup), async () => {
-        const { stock } = client('us').session();
-        await stock.delete(tea);
-        const restock = () => stock.change(tea, { field: 'units', op: 'increment', by: 5 });
-        await expect.poll(restock).toMatchObject({ changed: true });
-        throw new Error('declined');
-      });
+      .take(
+        'an order',
+        units(tea, cup),
+        declinable(async () => {
+          const { stock } = client('us').session();
+          await stock.delete(tea);
+          const restock = () => stock.change(tea, { field: 'units', op: 'increment', by: 5 });
+          await expect.poll(restock).toMatchObject({ changed: true });
+          throw new Error('declined');
+        }),
+      );
     await expect(declined).rejects.toThrow('declined');
     expect(await left(tea)).toEqual([5, 5]);
     expect(await left(cup)).toEqual([10, 10]);
@@ -964,7 +997,11 @@ describe('taking units', () => {
     servers.cut();
     const retried = request(newMutationId('us'));
     const checkout = (atoll: AtollClient<Shop>, failure: Error) =>
-      atoll.session({ request: retried }).take('an order', units(tea), () => Promise.reject(failure));
+      atoll.session({ request: retried }).take(
+        'an order',
+        units(tea),
+        declinable(() => Promise.reject(failure)),
+      );
     await expect(checkout(client('us'), new OutcomeUnknown('charge', 'timeout'))).rejects.toThrow('charge');
     const atoll = client('eu', { timeoutMillis: -1, connectMillis: 60_000 });
     const us = regionOf(atoll, 'us');
@@ -986,11 +1023,15 @@ describe('taking units', () => {
     servers.cut();
     await client('us').session().stock.change(tea, { field: 'units', op: 'increment', by: 1 });
     const atoll = client('us', { connectMillis: 60_000 });
-    const declined = atoll.session().take('an order', units(tea), async () => {
-      await doors.us.close();
-      expect(await atoll.session().stock.read(tea)).toMatchObject({ region: 'eu', value: null });
-      throw new Error('declined');
-    });
+    const declined = atoll.session().take(
+      'an order',
+      units(tea),
+      declinable(async () => {
+        await doors.us.close();
+        expect(await atoll.session().stock.read(tea)).toMatchObject({ region: 'eu', value: null });
+        throw new Error('declined');
+      }),
+    );
     await expect(declined).rejects.toThrow(/not all units could be given back.*declined$/);
   });
 
@@ -1013,7 +1054,11 @@ describe('taking units', () => {
     await us.session({ token: inAp.token }).stock.change('tea', restock);
     const retried = request(newMutationId('us'));
     const checkout = (atoll: AtollClient<Shop>, failure: Error) =>
-      atoll.session({ request: retried }).take('an order', units('tea'), () => Promise.reject(failure));
+      atoll.session({ request: retried }).take(
+        'an order',
+        units('tea'),
+        declinable(() => Promise.reject(failure)),
+      );
     await expect(checkout(us, new OutcomeUnknown('charge', 'timeout'))).rejects.toThrow('charge');
     const pendingInEu = () => three.databases.get('eu')!.shards.flatMap(({ unapplied }) => [...unapplied]);
     await expect.poll(pendingInEu).toHaveLength(2);
@@ -1030,12 +1075,16 @@ describe('taking units', () => {
     const us = regionOf(atoll, 'us');
     const { change } = us;
     const session = atoll.session({ request: hasKey ? request(newMutationId('us')) : undefined });
-    const declined = session.take('an order', units(...items), () => {
-      const damaged = new AtollError('entity_quarantined', 'damaged', { retryable: false });
-      us.change = (entity, ...rest) =>
-        entity.id === items[at] ? Promise.reject(damaged) : change(entity, ...rest);
-      throw new Error('declined');
-    });
+    const declined = session.take(
+      'an order',
+      units(...items),
+      declinable(() => {
+        const damaged = new AtollError('entity_quarantined', 'damaged', { retryable: false });
+        us.change = (entity, ...rest) =>
+          entity.id === items[at] ? Promise.reject(damaged) : change(entity, ...rest);
+        throw new Error('declined');
+      }),
+    );
     const taken = items.filter((_id, index) => expected[index] === 9).map((id) => `1 of stock/${id}`);
     await expect(declined).rejects.toThrow(`not all units could be given back (${taken.join(', ')}).`);
     expect(await Promise.all(items.map(left))).toEqual(expected.map((value) => [value, value]));
@@ -1049,10 +1098,14 @@ describe('taking units', () => {
       const idempotencyKey = `order-${newId()}`;
       const checkout = (atoll: AtollClient<Shop>) => {
         const session = atoll.session({ request: request(idempotencyKey) });
-        return session.take('an order', units(tea, cup), async () => {
-          await session.cart.change(idempotencyKey, { field: 'state', op: 'advance', to: 'paid' });
-          await session.cart.change(idempotencyKey, add('paid', 1));
-        });
+        return session.take(
+          'an order',
+          units(tea, cup),
+          declinable(async () => {
+            await session.cart.change(idempotencyKey, { field: 'state', op: 'advance', to: 'paid' });
+            await session.cart.change(idempotencyKey, add('paid', 1));
+          }),
+        );
       };
       servers.cut();
       // The process that handles the request dies: it neither completes the work nor gives anything back.

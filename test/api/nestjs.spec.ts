@@ -98,9 +98,10 @@ class CartsController {
   @Post(':id/checkout')
   async checkout(@Param('id') id: string, @Body() { by = 1 }: Order, @AtollSession() session: Session<Shop>) {
     const units = [{ type: 'stock', id: 'tea', field: 'units', by }];
-    return session.take(`cart ${id}`, units, () =>
-      session.cart.change(id, { field: 'views', op: 'increment', by }),
-    );
+    return session.take(`cart ${id}`, units, {
+      work: () => session.cart.change(id, { field: 'views', op: 'increment', by }),
+      isRejection: () => false,
+    });
   }
 
   @Get(':id')

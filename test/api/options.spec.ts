@@ -98,13 +98,22 @@ describe('an option that a call would ignore', { timeout: 60_000 }, () => {
     await session.stock.update('cups', { units: { increment: 30 } });
     const units = { type: 'stock', id: 'cups', field: 'units', by: 1 } as const;
     const reserved = { ...units, forMillis: 60_000 };
-    const steps = { work, compensate: work };
+    const isRejection = () => false;
+    const steps = { work, compensate: work, isRejection };
     await expectInvalid([
-      () => session.take('order', [reserved], work),
-      () => session.take('order', [units], Promise.resolve() as never),
+      () => session.take('order', [reserved], { work, isRejection }),
+      () => session.take('order', [units], { work: Promise.resolve() as never, isRejection }),
       () => session.withReservation('order', { ...reserved, acks: 'all' } as never, steps),
-      () => session.take('order', '' as never, work),
-      () => session.withReservation('order', reserved, { work, compensation: work } as never),
+      () => session.take('order', '' as never, { work, isRejection }),
+      () => session.withReservation('order', reserved, { work, compensation: work, isRejection } as never),
+      // @ts-expect-error: the work alone declares no rejections
+      () => session.take('order', [units], work),
+      // @ts-expect-error: `isRejection` is required
+      () => session.take('order', [units], { work }),
+      // @ts-expect-error: also for a reservation
+      () => session.withReservation('order', reserved, { work, compensate: work }),
+      () => session.take('order', [units], { work, isRejection: [402] as never }),
+      () => session.take('order', [units], null as never),
     ]);
     expect((await session.stock.read('cups')).value?.units.value).toBe(30);
   });

@@ -74,16 +74,21 @@ describe('a scan of more entities than it remembers', { timeout: 60_000 }, () =>
   const many = Array.from({ length: 100_001 }, (_, at) => `n${at}`);
   const units = { type: 'item', id: 'u:1', field: 'units', by: 1 } as const;
   const work = async () => undefined;
+  const isRejection = () => false;
 
   it.each<[string, string, (session: Session<typeof schema>) => Promise<unknown>]>([
     ['update', 'item', (session) => session.item.update('u:1', raise)],
     ['batch', 'item', (session) => session.batch([{ type: 'item', id: 'u:1', update: raise }])],
-    ['take', 'item', (session) => session.take('order', [units], work)],
+    ['take', 'item', (session) => session.take('order', [units], { work, isRejection })],
     [
       'withReservation',
       'item',
       (session) =>
-        session.withReservation('order', { ...units, forMillis: 60_000 }, { work, compensate: work }),
+        session.withReservation(
+          'order',
+          { ...units, forMillis: 60_000 },
+          { work, compensate: work, isRejection },
+        ),
     ],
     ['unique', 'user', (session) => session.unique(unique).create('u:1', { email: 'a' })],
     [

@@ -535,6 +535,7 @@ describe('a reservation', () => {
         await work();
         return 'paid';
       },
+      isRejection: (error: unknown) => String(error).includes('declined'),
       compensate: async (result: string, { code }: AtollError) => void calls.push(`undo ${result}: ${code}`),
     };
   }
@@ -691,7 +692,11 @@ export async function typesOfSessions(session: Session<Shop>, guarded: GuardedSe
   await session.batch([{ type: 'cart', id: '1', change: view, delete: true }]);
   // @ts-expect-error: a cart is not strong
   await session.transact([{ type: 'cart', id: '1', change: view }]);
-  const steps = { work: () => Promise.resolve(), compensate: () => Promise.resolve() };
+  const steps = {
+    work: () => Promise.resolve(),
+    compensate: () => Promise.resolve(),
+    isRejection: () => false,
+  };
   const sold = { type: 'stock', id: '1', field: 'sold', by: 1, forMillis: 1 } as const;
   // @ts-expect-error: the field is no bounded counter
   await session.withReservation('order', sold, steps);
@@ -727,7 +732,7 @@ it('gives the units of a strong type back if another item is sold out', async ()
   await wallet.update(id, { units: { increment: 5 } });
   const units = [id, `${id}b`].map((one) => ({ type: 'wallet', id: one, field: 'units', by: 2 }));
   const session = client('us').session({ request: request(newId()) });
-  const taken = session.take('order', units, () => Promise.resolve());
+  const taken = session.take('order', units, { work: () => Promise.resolve(), isRejection: () => false });
   await expect(taken).rejects.toMatchObject({ code: 'insufficient_escrow' });
   expect((await wallet.read(id, { consistency: 'strong' })).value?.units.value).toBe(5);
 });

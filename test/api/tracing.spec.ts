@@ -69,11 +69,11 @@ describe('the span of a call', () => {
       await session.transact([{ type: 'user', id: 'u:ada', update: { edits: { increment: 1 } } }]);
       const units = { type: 'item', id: 'a', field: 'units', by: 1 } as const;
       const work = () => session.item.read('a');
-      await session.take('order', [units], work);
+      await session.take('order', [units], { work, isRejection: () => false });
       await session.withReservation(
         'order',
         { ...units, forMillis: 600_000 },
-        { work, compensate: async () => undefined },
+        { work, compensate: async () => undefined, isRejection: () => false },
       );
       await client('us').barrier();
     });
@@ -119,9 +119,9 @@ describe('the span of a call', () => {
   });
 
   it('fails with the work of `take`, and with a change of a batch', async () => {
-    await expect(inUs().take('secret', [], () => Promise.reject(new Error('secret')))).rejects.toThrow(
-      'secret',
-    );
+    await expect(
+      inUs().take('secret', [], { work: () => Promise.reject(new Error('secret')), isRejection: () => true }),
+    ).rejects.toThrow('secret');
     await inUs().batch([{ type: 'item', id: 'missing', update: liked, ifExists: true }]);
     expect(
       spans().map(({ attributes, status, events }) => [attributes['error.type'], status, events]),

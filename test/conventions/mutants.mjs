@@ -525,6 +525,15 @@ export const mutants = [
     test: 'gives no sold unit back',
   },
   {
+    rule: 'INV-12',
+    name: 'an error of one attempt gives the units back, although it is no declared rejection',
+    file: 'libs/client/session/stock/attempt-work.ts',
+    find: 'if (answer === true) return',
+    replace: 'if (answer !== null) return',
+    spec: 'libs/client/session/stock/attempt-work.spec.ts',
+    test: 'in a double click',
+  },
+  {
     rule: '§5',
     name: 'a write takes the step of a failed write that a later run of its work has completed',
     file: 'libs/client/session/request-steps.ts',

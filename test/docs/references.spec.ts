@@ -117,6 +117,7 @@ const client: Reference = {
         'libs/client/session/operations-of.ts': ['serverTime'],
         'libs/client/session/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
         'libs/client/session/stock/take-units.ts': ['Units'],
+        'libs/client/session/stock/attempt-work.ts': ['UnitSteps'],
         'libs/client/session/stock/with-reservation.ts': ['ReservedUnits', 'ReservationSteps'],
       },
     },

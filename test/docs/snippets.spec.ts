@@ -29,6 +29,7 @@ const given: Readonly<Record<string, string>> = {
   SignedIn: "new () => import('@nestjs/common').CanActivate",
   show: '(...values: unknown[]) => void',
   charge: '(order: string) => Promise<string>',
+  CardDeclined: 'ErrorConstructor',
   payBack: '(payment: string) => Promise<void>',
 };
 

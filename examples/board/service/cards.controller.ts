@@ -1,6 +1,12 @@
 import { Body, Controller, Get, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
 import { z } from 'zod';
-import type { AtollClient, ConflictPage, ConflictSide, Session } from '@atoll/client';
+import {
+  AtollError,
+  type AtollClient,
+  type ConflictPage,
+  type ConflictSide,
+  type Session,
+} from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll } from '@atoll/nestjs';
 import { isDeleted, isOfTeam, type Boards, type Overwritten, type User } from '../model.js';
@@ -17,6 +23,9 @@ const newCard = z.object({
   title: z.string(),
 });
 const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
+// A value is invalid, or another request has created the card. So no attempt of this request adds one.
+const cannotBeCreated = (error: unknown) =>
+  error instanceof AtollError && (error.code === 'invalid_value' || error.code === 'precondition_failed');
 // Without `ifExists`, the change would create a card again that was just erased.
 const toggle = (session: Session<Boards>, id: string, toggles: number) =>
   session.card.update(id, { toggles: { raise: toggles } }, { ifExists: true });
@@ -40,7 +49,10 @@ export class CardsController {
   ) {
     if (!isOfTeam(id, user) || !isOfTeam(card.board, user))
       throw new HttpException('This is not your team.', 403);
-    await session.take(`card ${id}`, oneCard(user), () => session.card.create(id, card));
+    await session.take(`card ${id}`, oneCard(user), {
+      work: () => session.card.create(id, card),
+      isRejection: cannotBeCreated,
+    });
   }
 
   @Post(':id/delete')
@@ -58,7 +70,11 @@ export class CardsController {
     if (!isDeleted(card)) return;
     const toggles = (card.toggles ?? 0) + 1;
     const session = this.once(id, toggles, user);
-    await session.take(`card ${id}`, oneCard(user), () => toggle(session, id, toggles));
+    await session.take(`card ${id}`, oneCard(user), {
+      work: () => toggle(session, id, toggles),
+      // A region that does not find the card may not have received it, and another region can restore it.
+      isRejection: () => false,
+    });
   }
 
   @Post(':id/erase')

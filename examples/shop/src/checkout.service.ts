@@ -12,7 +12,7 @@ import type { NewOrder, OrdersClient } from '../orders/orders.grpc';
 
 export const ORDERS = Symbol('orders');
 
-/** Only these statuses give the units back. After any other failure the order may exist, so the shop responds with 503. */
+/** These statuses prove that no attempt creates the order. Any other failure becomes a 503. */
 const rejections = [status.FAILED_PRECONDITION, status.INVALID_ARGUMENT];
 
 function throwHttpError(error: ServiceError): never {
@@ -21,6 +21,10 @@ function throwHttpError(error: ServiceError): never {
   if (error.code === status.INVALID_ARGUMENT) throw new UnprocessableEntityException(error.details);
   throw error;
 }
+
+/** Only these errors give the units back. */
+const isRejection = (error: unknown) =>
+  error instanceof PreconditionFailedException || error instanceof UnprocessableEntityException;
 
 @Injectable()
 export class CheckoutService {
@@ -37,9 +41,11 @@ export class CheckoutService {
   async checkOut(order: NewOrder) {
     const shopper = this.sessions.current();
     const units = Object.entries(order.lines).map(([id, by]) => ({ type: 'stock', id, field: 'units', by }));
-    await shopper.take(`order ${order.id}`, units, () =>
-      callGrpc(shopper, 'place order', this.orders.place, order, { rejections }).catch(throwHttpError),
-    );
+    await shopper.take(`order ${order.id}`, units, {
+      work: () =>
+        callGrpc(shopper, 'place order', this.orders.place, order, { rejections }).catch(throwHttpError),
+      isRejection,
+    });
     // The session has the token of the other service, so this read waits for the order.
     const { value, syncing } = await shopper.order.read(order.id);
     return { order: value, syncing };

@@ -199,11 +199,12 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
   });
 });
 
+const isRejection = () => false;
 type Unit = Awaited<ReturnType<typeof newRequest>>['unit'];
 type Around = (session: Shop, purpose: string, unit: Unit, work: () => Promise<unknown>) => Promise<unknown>;
 
 describe.each<[string, number, Around]>([
-  ['take', 1, (session, purpose, unit, work) => session.take(purpose, [unit], work)],
+  ['take', 1, (session, purpose, unit, work) => session.take(purpose, [unit], { work, isRejection })],
   [
     'withReservation',
     1,
@@ -211,14 +212,15 @@ describe.each<[string, number, Around]>([
       session.withReservation(
         purpose,
         { ...unit, forMillis: 3_600_000 },
-        { work, compensate: () => expect.unreachable() },
+        { work, compensate: () => expect.unreachable(), isRejection },
       ),
   ],
   ['retry', 0, (session, purpose, _, work) => session.retry(purpose, work, { attempts: 2 })],
   [
     'take inside retry',
     1,
-    (session, purpose, unit, work) => session.retry(purpose, () => session.take('units', [unit], work)),
+    (session, purpose, unit, work) =>
+      session.retry(purpose, () => session.take('units', [unit], { work, isRejection })),
   ],
 ])('a repeated %s', { timeout: 60_000 }, (_, taken, around) => {
   it.each([0, 1, 2, 3])('has the same writes, ids and keys if it fails after %i writes', async (count) => {
@@ -245,7 +247,8 @@ describe.each<[string, number, Around]>([
     const call = async () => keys.add(session.headersFor('payment')['idempotency-key']);
     const wrapped = new Error('checkout failed', { cause: new OutcomeUnknown('payment') });
     const failing = () => call().then(() => Promise.reject(wrapped));
-    await expect(around(session, 'order', unit, failing)).rejects.toBe(wrapped);
+    const thrown = await around(session, 'order', unit, failing).catch((error: unknown) => error);
+    expect(taken === 0 ? thrown : (thrown as OutcomeUnknown).cause).toBe(wrapped);
     await around(session, 'order', unit, call);
     expect({ ...(await state()), keys: keys.size }).toMatchObject({ taken, keys: 1 });
   });
@@ -272,14 +275,15 @@ describe('the work of a take', () => {
   it('leaves its failed write to the handler', async () => {
     const { attempt, sell, unit } = await newRequest();
     const session = attempt('none', 'response');
-    await fails(session.take('order', [unit], () => sell(session)));
+    await fails(session.take('order', [unit], { work: () => sell(session), isRejection }));
     expect(await sell(session)).toMatchObject({ replayed: true });
   });
 
   it('is new for other units, and after a success', async () => {
     const { attempt, sell, state, unit } = await newRequest();
     const session = attempt('response');
-    const take = (by: number) => session.take('order', [{ ...unit, by }], () => sell(session));
+    const take = (by: number) =>
+      session.take('order', [{ ...unit, by }], { work: () => sell(session), isRejection });
     await fails(take(1));
     for (const by of [10, 1, 1]) await take(by);
     expect(await state()).toEqual({ sold: 3, taken: 12 });
@@ -287,7 +291,7 @@ describe('the work of a take', () => {
 
   it('does not change the steps of another session', async () => {
     const { attempt, sell, unit } = await newRequest();
-    await attempt().take('order', [unit], () => sell(attempt()));
+    await attempt().take('order', [unit], { work: () => sell(attempt()), isRejection });
     expect(await sell(attempt())).toMatchObject({ replayed: true });
   });
 });
@@ -311,6 +315,12 @@ describe('retry', () => {
   it.each([
     [3, 'a retryable error', 'key', openOutcome()],
     [1, 'a rejection', 'key', new AtollError('invalid_value', 'no', { retryable: false })],
+    [
+      1,
+      'a rejection with a retryable cause',
+      'key',
+      new AtollError('invalid_value', 'no', { retryable: false, cause: openOutcome() }),
+    ],
     [1, 'a foreign error', 'key', new Error('declined')],
     [1, 'a retryable error without a key', undefined, openOutcome()],
   ])('makes %i runs for %s', async (runs, _, key, error) => {

@@ -137,7 +137,7 @@ export class RequestSteps {
         return await runs.run([run, ...outer], runWork, step.name);
       } catch (error) {
         if (!mayHaveTakenEffect(error)) throw error;
-        if (error instanceof AtollError && (await shouldRepeat?.(count))) continue;
+        if (error instanceof AtollError && error.retryable && (await shouldRepeat?.(count))) continue;
         this.addFailure({ step, content });
         throw error;
       } finally {

@@ -18,6 +18,7 @@ import {
   type ClientContext,
   type SessionOptions,
 } from './session-context.js';
+import type { UnitSteps } from './stock/attempt-work.js';
 import { takeUnits, type Units } from './stock/take-units.js';
 import { UniqueValues, type UniqueApi, type UniqueOptions } from './unique-values.js';
 import {
@@ -122,35 +123,33 @@ interface SessionApi<S, Guarded> {
     options: UniqueOptions<T, Field, StrongNamesOf<S>>,
   ): UniqueApi<EntitiesOf<S>[T], Field>;
   /**
-   * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are given
-   * back. A retried request takes them only once. If they were given back, the retry fails without doing the work, so a new
-   * try needs a new idempotency key.
+   * Takes units of bounded counters, all or none, and does the work that needs them. A retried request takes
+   * them only once, but runs `work` again, even if an earlier attempt has completed or is still running.
    *
-   * If the work throws a `retryable` AtollError, such as `OutcomeUnknown`, it may have succeeded. The units then stay
-   * taken. Only a retry with the same idempotency key can give them back.
-   *
-   * The work must be idempotent, because a retry runs it again, even if an earlier attempt has completed or is still
-   * running. If it throws because it was already done, units that were sold are given back.
+   * The units are given back only if `work` throws an error for which `isRejection` returns `true`. That
+   * error is thrown unchanged. A retry then fails without doing the work, so a new try needs a new
+   * idempotency key. After any other error, the units stay taken, and a repeated call is the retry.
    *
    * @param purpose what the units are for, for example `order 17`: it distinguishes this call from others of the same
    *   request, and appears in the history
-   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units for
-   *   the same purpose before; `earlier_attempt_failed`; also what `work` throws
+   * @throws OutcomeUnknown for an error of `work` that is neither a rejection nor a `retryable` AtollError
+   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took
+   *   other units for the same purpose before; `earlier_attempt_failed` in the retry of a rejection, unless
+   *   that was an AtollError, which keeps its code
    */
-  take<T>(purpose: string, units: readonly Units[], work: () => Promise<T>): Promise<T>;
+  take<T>(purpose: string, units: readonly Units[], steps: UnitSteps<T>): Promise<T>;
   /**
-   * Reserves units of one bounded counter, does the work, and confirms the reservation. If the work throws, the
-   * reservation is cancelled. If it expires before it is confirmed, the work is compensated. Unlike with `take`, the units
+   * Reserves units of one bounded counter, does the work, and confirms the reservation. A declared rejection
+   * cancels it. If it expires before it is confirmed, the work is compensated. Unlike with `take`, the units
    * return by themselves if this process dies. Only the region that reserved them can confirm.
    *
    * A retried request takes the units once. It calls `work` and `compensate` again, so both must be idempotent.
-   * After a `retryable` AtollError of the work, the reservation waits for that retry. Without an idempotency key, it is
-   * confirmed instead.
+   * After an error of `work` that is no rejection, the reservation waits for that retry until it expires.
+   * Without an idempotency key, it is confirmed instead.
    *
    * @param purpose names the call, as for `take`
    * @param units `ReservedUnits` of a bounded counter that the schema has
-   * @throws AtollError `insufficient_escrow`, `mutation_reused`, `earlier_attempt_failed`; a `retryable` error, without
-   *   compensating, if it is unknown whether the reservation was confirmed; also what `work` and `compensate` throw
+   * @throws AtollError as `take` does; a `retryable` one if the confirmation or `compensate` fails
    */
   withReservation<T>(
     purpose: string,
@@ -232,7 +231,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
         type: unique.type,
         traceparent,
       }) as never,
-    take: (purpose, units, work) => traced('take', () => takeUnits(context, { purpose, units, work })),
+    take: (purpose, units, steps) => traced('take', () => takeUnits(context, purpose, units, steps)),
     withReservation: (purpose, units, steps) =>
       traced('withReservation', () => withReservation(context, purpose, units, steps)),
     retry: (purpose, work, limits) => retryWork(context, purpose, work, limits),

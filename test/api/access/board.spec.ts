@@ -27,10 +27,10 @@ it('the service of the board works with the permissions of its README, and the h
   onTestFinished(() => region.close());
   const service = await startService(0, { nearest: 'us', regions: { us: base }, token });
   onTestFinished(() => service.close());
-  const post = async (url: string, user: string, body = {}): Promise<void> => {
+  const post = async (url: string, user: string, body = {}, status = 201): Promise<void> => {
     const headers = { authorization: `Bearer ${user}` };
     const response = await sendRequest(await service.getUrl(), { url, headers, body: JSON.stringify(body) });
-    expect(response).toMatchObject({ status: 201 });
+    expect(response).toMatchObject({ status });
   };
   const card = { type: 'card', id: 'acme:1' };
   const writers = async () =>
@@ -38,7 +38,14 @@ it('the service of the board works with the permissions of its README, and the h
 
   const operations = [{ field: 'cardsLeft', op: 'increment', by: 10 }];
   await region.change({ type: 'team', id: 'acme' }, { operations }, { mutationId: 'quota' });
-  await post('/cards', 'bob', { id: card.id, board: 'acme:launch', column: 'To do', rank: 1, title: 'A' });
+  const newCard = { id: card.id, board: 'acme:launch', column: 'To do', rank: 1, title: 'A' };
+  await post('/cards', 'bob', newCard);
+  await post('/cards', 'bob', newCard, 412);
+  await post('/cards', 'bob', { ...newCard, id: 'acme:2', title: 'A'.repeat(101) }, 422);
+  await post('/cards', 'bob', { ...newCard, id: 'acme:'.padEnd(2_000, 'a') }, 400);
+  await post('/cards', 'bob', { ...newCard, id: 'acme:\0' }, 422);
+  const team = await region.read({ type: 'team', id: 'acme' });
+  expect(team.value, 'a rejected card uses no quota').toMatchObject({ cardsLeft: { value: 9 } });
   await post('/cards/acme:1/delete', 'cleo');
   await post('/cards/acme:1/restore', 'ada');
   expect(await writers()).toEqual(['board for ada', 'board for cleo', 'board for bob']);

@@ -26,6 +26,7 @@ const sessionWith = (key?: string, user = 'ada') =>
 const viewsOf = (id: string) => everywhere(async ({ cart }) => (await cart.read(id)).value?.views);
 const unitsOf = (id: string) => everywhere(async ({ stock }) => (await stock.read(id)).value?.units);
 const failure = (code: AtollError['code']) => new AtollError(code, code, { retryable: false });
+const isRejection = (error: unknown) => String(error).includes('precondition_failed');
 
 async function twoOfTen() {
   const id = randomUUID();
@@ -144,7 +145,7 @@ describe.each(platforms)('a call from us to a service on %s in eu', (platform) =
     it('keeps the units through failures that say nothing about an earlier attempt', async () => {
       const tea = await twoOfTen();
       const checkout = (session = sessionWith(tea.id)) =>
-        session.take('order', [tea], () => view(session, tea.id));
+        session.take('order', [tea], { work: () => view(session, tea.id), isRejection });
       failures = [
         new Error('a bug'),
         ...[401, 404, 429].map((code) => new HttpException('from a gateway', code)),
@@ -162,7 +163,7 @@ describe.each(platforms)('a call from us to a service on %s in eu', (platform) =
     it('gives the units back when a retry gets a listed rejection', async () => {
       const tea = await twoOfTen();
       const checkout = (session = sessionWith(tea.id)) =>
-        session.take('order', [tea], () => view(session, tea.id));
+        session.take('order', [tea], { work: () => view(session, tea.id), isRejection });
       failures = [new Error('a bug'), failure('precondition_failed')];
       await expect(checkout()).rejects.toThrow(OutcomeUnknown);
       await expect(checkout()).rejects.toThrow('precondition_failed');
@@ -243,7 +244,7 @@ describe('after an unknown outcome in a request without a key', () => {
 
   it('take keeps its units', async () => {
     const tea = await twoOfTen();
-    await expect(sessionWith().take('order', [tea], work)).rejects.toThrow(OutcomeUnknown);
+    await expect(sessionWith().take('order', [tea], { work, isRejection })).rejects.toThrow(OutcomeUnknown);
     expect(await unitsOf(tea.id)).toEqual(sold);
   });
 
@@ -253,13 +254,17 @@ describe('after an unknown outcome in a request without a key', () => {
       await expect.poll(() => unitsOf(tea.id)).toMatchObject([{ value: 10 }, { value: 10 }]);
       return work();
     }
-    const reserved = sessionWith().withReservation('order', tea, { work: slowWork, compensate: work });
+    const reserved = sessionWith().withReservation('order', tea, {
+      work: slowWork,
+      compensate: work,
+      isRejection,
+    });
     await expect(reserved).rejects.toThrow('the units are on sale again');
   });
 
   it('withReservation confirms, because no retry will', async () => {
     const tea = { ...(await twoOfTen()), forMillis: 600_000 };
-    const reserved = sessionWith().withReservation('order', tea, { work, compensate: work });
+    const reserved = sessionWith().withReservation('order', tea, { work, compensate: work, isRejection });
     await expect(reserved).rejects.toThrow(OutcomeUnknown);
     expect(await unitsOf(tea.id)).toEqual(sold);
   });

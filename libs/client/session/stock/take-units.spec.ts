@@ -79,7 +79,10 @@ class Attempt {
     const units = items.map((id) => ({ type: 'stock', id, field: 'units', by: 1 }));
     combineRegions(clients as RegionClient[], { nearest, timeoutMillis: 0, connectMillis: 600_000 })
       .session({ request: { key: 'pay', user: 'ann', content: null } })
-      .take('an order', units, () => Promise.resolve((shop.isWorkDone = true)))
+      .take('an order', units, {
+        work: () => Promise.resolve((shop.isWorkDone = true)),
+        isRejection: () => false,
+      })
       .then(
         () => (this.outcome = 'done'),
         ({ code }: AtollError) => (this.outcome = code),

@@ -1,8 +1,9 @@
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
-import { AtollError, invalidRequest, mayHaveTakenEffect, RequestRejected } from '../../errors.js';
+import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
 import { checkedOptions } from '../guard.js';
+import { attemptWork, checkSteps, type UnitSteps } from './attempt-work.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -60,7 +61,7 @@ const catchUpMillis = 1_000;
  * ```
  *                  no announcement
  *   spend 1, 2, … ─────────────────────────────────────▶ work ──▶ done
- *     │         └── an announcement ──┐          keep ┌───┘│ an error that is not retryable
+ *     │         └── an announcement ──┐          keep ┌───┘│ a declared rejection
  *     ▼ not enough                    ▼               │    ▼
  *   announce ──▶ spend the rest ──▶ decide ───────────┴─▶ return 1, 2, … ──▶ failed
  * ```
@@ -80,16 +81,13 @@ const catchUpMillis = 1_000;
  */
 export async function takeUnits<T>(
   context: SessionContext,
-  {
-    purpose,
-    units,
-    work,
-  }: { readonly purpose: string; readonly units: readonly Units[]; readonly work: () => Promise<T> },
+  purpose: string,
+  units: readonly Units[],
+  steps: UnitSteps<T>,
 ): Promise<T> {
   checkPurpose(purpose);
   if (!Array.isArray(units)) throw invalidRequest('take: expected an array of units');
-  if (typeof work !== 'function')
-    throw invalidRequest('take: the work must be a function; pass () => work(), and not its promise');
+  checkSteps('take', steps, ['work', 'isRejection']);
   const listed = unitsByCounter(units);
   const digest = digestOf(listed.map(([counter, { by }]) => [counter, by]));
   const note = `units taken for ${purpose} (${digest})`;
@@ -105,19 +103,23 @@ export async function takeUnits<T>(
       };
       return { ...unit, ids, note };
     });
-  return context.steps.run({ changed: ['take', purpose], content: digest }, (step) =>
-    takeParts(context, purpose, partsOf(step), work),
-  );
+  return context.steps.run({ changed: ['take', purpose], content: digest }, async (step) => {
+    const taken = await takeParts(context, purpose, partsOf(step));
+    const outcome = await attemptWork(purpose, steps);
+    if (outcome.kind === 'done') return outcome.result;
+    // Also without a key, lost units are better than units that are sold twice.
+    if (outcome.kind === 'unknown') throw outcome.error;
+    throw await giveBack(context, taken, outcome.error);
+  });
 }
 
-async function takeParts<T>(
+async function takeParts(
   context: SessionContext,
   purpose: string,
   parts: readonly Part[],
-  work: () => Promise<T>,
-): Promise<T> {
+): Promise<readonly Taken[]> {
   const [first] = parts;
-  if (first === undefined) return work();
+  if (first === undefined) return [];
   await checkKeyAge(context.failover, first.ids.spend);
 
   const { earlier, silentCount } = await findAny(context, parts.length > 1 ? [first] : [], 'spend');
@@ -129,14 +131,7 @@ async function takeParts<T>(
   // A partitioned region does not report a retry as replayed. A region that does not respond may have the earlier spend.
   const mayBeRetry =
     earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
-  const taken = await holdAllOrNone(context, first, parts, { spent, mayBeRetry });
-  try {
-    return await work();
-  } catch (failure) {
-    // The work may have been done. Also without a key, lost units are better than units that are sold twice.
-    if (mayHaveTakenEffect(failure)) throw failure;
-    throw await giveBack(context, taken, failure);
-  }
+  return holdAllOrNone(context, first, parts, { spent, mayBeRetry });
 }
 
 /** Ends if the first part is rejected. */

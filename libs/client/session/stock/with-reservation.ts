@@ -1,9 +1,10 @@
 import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError, invalidRequest, mayHaveTakenEffect } from '../../errors.js';
+import { AtollError, OutcomeUnknown } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
 import { checkedOptions } from '../guard.js';
+import { asRetryable, attemptWork, checkSteps, type UnitSteps } from './attempt-work.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -21,9 +22,8 @@ export interface ReservedUnits extends Units {
   readonly forMillis: number;
 }
 
-export interface ReservationSteps<T> {
-  /** The work that needs the units, for example a payment. If it throws, the reservation is cancelled. */
-  work(): Promise<T>;
+/** The functions of `Session.withReservation`. */
+export interface ReservationSteps<T> extends UnitSteps<T> {
   /** Undoes completed work, because the reservation ended before it was confirmed. */
   compensate(result: T, reason: AtollError): Promise<void>;
 }
@@ -40,7 +40,7 @@ export type ReservationOutcome<T> =
  * ```
  *   reserve ──▶ work ──▶ confirm ──▶ confirmed
  *                │          └── the reservation has ended ──▶ compensate
- *                └── throws ──▶ cancel
+ *                └── a declared rejection ──▶ cancel
  * ```
  *
  * Confirm and cancel share one mutation id, and their notes differ. A retried request looks that id up, and so ends as the first
@@ -53,9 +53,7 @@ export async function withReservation<T>(
   steps: ReservationSteps<T>,
 ): Promise<ReservationOutcome<T>> {
   checkPurpose(purpose);
-  // A missing `compensate` would show only when a reservation expires, after the work is done.
-  if (typeof steps?.work !== 'function' || typeof steps.compensate !== 'function')
-    throw invalidRequest('withReservation needs the functions work and compensate');
+  checkSteps('withReservation', steps, ['work', 'compensate', 'isRejection']);
   const checked = checkedOptions(units, [...unitNames, 'forMillis']);
   return context.steps.run({ changed: ['reserve', purpose], content: digestOfUnits(checked) }, (step) =>
     reserveAndWork(context, new Reservation(context, step, purpose, checked), steps),
@@ -71,24 +69,33 @@ async function reserveAndWork<T>(
   reservation: Reservation,
   steps: ReservationSteps<T>,
 ): Promise<ReservationOutcome<T>> {
-  if (await reservation.wasConfirmedBefore()) return { kind: 'confirmed', result: await steps.work() };
-  const dot = await reservation.reserve();
-  let result: T;
-  try {
-    result = await steps.work();
-  } catch (failure) {
-    if (!mayHaveTakenEffect(failure)) await reservation.cancel(dot, failure);
-    // No retry will confirm the reservation, and its expiry would offer units that may be sold.
-    else if (!context.canBeRetried && (await reservation.confirm(dot)) !== undefined) {
-      const detail = `the work may have taken effect, but its reservation ${dot} has ended, and the units are on sale again; check the work, and compensate it`;
-      throw new AtollError('unavailable', detail, { retryable: true, cause: failure });
-    }
-    throw failure;
+  const { purpose } = reservation;
+  // `undefined` if an earlier attempt has confirmed. The work then runs only for its result.
+  const dot = (await reservation.wasConfirmedBefore()) ? undefined : await reservation.reserve();
+  const outcome = await attemptWork(purpose, steps);
+  if (outcome.kind !== 'done') {
+    if (dot === undefined) throw outcome.error;
+    if (outcome.kind === 'rejected') await reservation.cancel(dot, outcome.error);
+    else if (!context.canBeRetried) await confirmUnknownWork(reservation, dot, outcome.error);
+    throw outcome.error;
   }
-  const reason = await reservation.confirm(dot);
-  if (reason === undefined) return { kind: 'confirmed', result };
-  await steps.compensate(result, reason);
-  return { kind: 'compensated', reason };
+  try {
+    const reason = dot === undefined ? undefined : await reservation.confirm(dot);
+    if (reason === undefined) return { kind: 'confirmed', result: outcome.result };
+    await steps.compensate(outcome.result, reason);
+    return { kind: 'compensated', reason };
+  } catch (error) {
+    // After an ordinary error, the caller would start again with a new key, and do the work twice.
+    throw asRetryable(purpose, error, 'The work is done, but its confirmation or compensate failed');
+  }
+}
+
+/** No retry will confirm a reservation without a key, and its expiry would offer units that may be sold. */
+async function confirmUnknownWork(reservation: Reservation, dot: string, failure: AtollError): Promise<void> {
+  const reason = await reservation.confirm(dot).catch((error: unknown) => error);
+  if (reason === undefined) return;
+  const advice = `The reservation ${dot} was not confirmed, so the units are on sale again when it has expired; check the work, and compensate it`;
+  throw new OutcomeUnknown(reservation.purpose, new AggregateError([failure, reason]), advice);
 }
 
 /** The region of the reservation that these operations confirm or cancel, if any. */
@@ -108,7 +115,7 @@ class Reservation {
   constructor(
     private readonly context: SessionContext,
     private readonly step: string,
-    private readonly purpose: string,
+    readonly purpose: string,
     private readonly units: ReservedUnits,
   ) {
     this.subject = `${purpose} (${digestOfUnits(units)})`;
