@@ -103,7 +103,7 @@ export default defineConfig({
       project('unit', {
         include: [
           '{libs,apps}/**/*.spec.ts',
-          'test/{api,bench,compatibility,histories,transcripts}/**/*.spec.ts',
+          'test/{api,bench,compatibility,histories,retries,transcripts}/**/*.spec.ts',
         ],
         exclude: ['**/*.{property,it}.spec.ts'],
         timeoutMillis: seconds(90),

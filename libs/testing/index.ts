@@ -1,3 +1,4 @@
+export { RetryCheckFailed, type RetryCheck } from './check-retries.js';
 export type { ConnectedAtoll } from './connected-atoll.js';
 export { startAtoll, type StartOptions, type TestAtoll, type TokenEntry } from './start-atoll.js';
 export {

@@ -57,6 +57,7 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
     readTopic: stack.descriptor.hasServers
       ? (region, type) => readPublicTopic(brokers[region] ?? [], type, settings.deployment)
       : attachMemoryRegions(stack).published,
+    writes: stack.descriptor.hasServers ? undefined : attachMemoryRegions(stack),
     controls: {
       ...faults,
       ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),

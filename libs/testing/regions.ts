@@ -1,3 +1,5 @@
+import type { WriteControls } from '@atoll/devstack/regions/region-controls.js';
+
 /** A server of a region, beside its service. */
 export type Server = 'postgres' | 'kafka';
 
@@ -61,6 +63,8 @@ export interface StartedRegions {
   readonly brokers: Readonly<Record<string, string[]>>;
   readonly postgresUrls: Readonly<Record<string, string>>;
   readonly controls: Regions;
+  /** Only regions in memory have it. */
+  readonly writes?: WriteControls | undefined;
   /** Ends all faults, and starts the regions again with the same addresses, new keys and no data. */
   readonly reset: () => Promise<void>;
   /** The records that the public topic of a type has now. */

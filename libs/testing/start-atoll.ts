@@ -5,6 +5,7 @@ import type { Permission, Role } from '@atoll/api/operations/definition.js';
 import type { PublishedEvent } from '@atoll/client';
 import { awaitHealth, awaitHeartbeats } from './await-health.js';
 import { awaitOutbox } from './await-outbox.js';
+import { checkRetries, RetryCheckFailed, type RetryCheck } from './check-retries.js';
 import { connectRegions, type ConnectedAtoll } from './connected-atoll.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { startLocalRegions } from './local-regions.js';
@@ -93,6 +94,18 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
    * regions then reject earlier session tokens and feed positions. With servers, it takes as long as a start.
    */
   reset(): Promise<void>;
+  /**
+   * Checks that a request is safe to repeat. It runs the request twice without a fault. Then, for each write, it stores that write
+   * without a response, fails all later ones, and retries the request. The retry must end with the same entities, named events and
+   * result. What differs between the runs without a fault is ignored, and so is `replayed`.
+   *
+   * Each run begins with `reset()`. Each failed attempt takes the `timeoutMillis` of your client, so set it to about 200. Needs regions
+   * in memory.
+   *
+   * @returns a description of each write that it has checked
+   * @throws RetryCheckFailed with the write and the difference; also if the request stores nothing, or does not use the key
+   */
+  checkRetries(check: RetryCheck): Promise<readonly string[]>;
 }
 
 /**
@@ -187,6 +200,11 @@ export async function connectStarted<S, Region extends string>(
     await stop();
     throw new StartFailed(problems.join('; '));
   };
+  const reset = async (): Promise<void> => {
+    await started.reset();
+    renewSessions();
+    await requireHealth();
+  };
   await requireHealth();
   return {
     ...controls,
@@ -199,10 +217,15 @@ export async function connectStarted<S, Region extends string>(
       await awaitOutbox(clientOf(region), type);
       return (await started.readTopic(region, type)) as never;
     },
-    async reset() {
-      await started.reset();
-      renewSessions();
-      await requireHealth();
+    reset,
+    async checkRetries(check) {
+      const [region] = regionClients;
+      const { writes } = started;
+      if (!writes || !region)
+        throw new RetryCheckFailed(
+          'checkRetries needs regions in memory: start them with `servers: false`, and without `image`',
+        );
+      return checkRetries({ writes, region, reset, converged: () => atoll.converged() }, check);
     },
     stop,
     [Symbol.asyncDispose]: stop,

@@ -33,7 +33,15 @@ export interface DeploymentsOptions<
 /** One of several deployments. Its `kill` and `start` affect only its own services. */
 export type TestDeployment<S = unknown, Region extends string = DefaultRegion> = Omit<
   TestAtoll<S, Region>,
-  'cut' | 'slow' | 'heal' | 'reset' | 'stop' | 'cloneDatabase' | keyof DatabaseFaults | keyof AsyncDisposable
+  | 'cut'
+  | 'slow'
+  | 'heal'
+  | 'reset'
+  | 'checkRetries'
+  | 'stop'
+  | 'cloneDatabase'
+  | keyof DatabaseFaults
+  | keyof AsyncDisposable
 >;
 
 /** Running deployments. `Schemas` has the schema type of each. A fault affects all deployments of a site. `reset` works only in memory. */

@@ -15,7 +15,7 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { sleep, type Clock } from '@atoll/engine/ports/clock.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
-import { buildRegion } from '@atoll/engine/region/build-region.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
 import { createApplication } from '../create-application.js';
@@ -25,6 +25,7 @@ import { ProcessHealth } from '../health/process-health.js';
 import { listen } from '../listen.js';
 import { ReplicatorStrategy } from '../replication/replicator.strategy.js';
 import { MemoryModule } from './memory.module.js';
+import type { WriteWatcher } from './write-watcher.js';
 
 export interface MemoryProcessOptions {
   readonly settings: Settings;
@@ -34,6 +35,7 @@ export interface MemoryProcessOptions {
   readonly database: MemoryDatabase;
   readonly clusters: MemoryClusters;
   readonly network: MemoryNetwork;
+  readonly writes: WriteWatcher;
 }
 
 /** Stands for the process of one region: the engine and the API of production, on adapters in memory. */
@@ -49,7 +51,7 @@ export interface MemoryProcess {
  * @throws SettingsError
  */
 export async function startMemoryProcess(options: MemoryProcessOptions): Promise<MemoryProcess> {
-  const { settings, types, host, database, clusters, network } = options;
+  const { settings, types, host, database, clusters, network, writes } = options;
   const { region, deployment, peerKeys, advertise } = settings;
   const config = engineConfigOf(
     settings,
@@ -91,7 +93,7 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     };
     const engine = buildRegion(ports, config);
     ({ handlers } = engine.process);
-    const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine });
+    const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine: watched(engine, writes) });
     const app = await createApplication(root, { region, usesTls: false, log: host.log });
     const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };
     await listen(app, settings, new ReplicatorStrategy(replicator));
@@ -108,6 +110,15 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     killEngine();
     throw error;
   }
+}
+
+/** The engine for the API. The engine's own commands, such as transfers of units, do not pass the watcher. */
+function watched(engine: Region, writes: WriteWatcher): Region {
+  const { commands } = engine.process;
+  const handle: typeof commands.handle = (command, ...rest) =>
+    writes.handle(command, () => commands.handle(command, ...rest));
+  const replaced = Object.assign(Object.create(commands) as typeof commands, { handle });
+  return { ...engine, process: { ...engine.process, commands: replaced } };
 }
 
 /** The clock of the machine, until `stop` cancels all its timers. */

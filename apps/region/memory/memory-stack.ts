@@ -29,6 +29,7 @@ import { loadSchema } from '../config/load-schema.js';
 import { readSettings } from '../config/read-settings.js';
 import type { Settings } from '../config/settings.js';
 import { startMemoryProcess, type MemoryProcess } from './memory-process.js';
+import { WriteWatcher } from './write-watcher.js';
 
 export interface MemoryHost {
   /** The value of `ATOLL_TOKENS`. */
@@ -64,7 +65,8 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
   ]);
   const link = (from: string, to: string): RegionLink => findLink(links, from, to);
   const stack: RunningStack = { descriptor, regions, link };
-  const memory = new MemoryProcesses({ stack, link, host }, await emptyDeployment(stack, link, host));
+  const writes = new WriteWatcher();
+  const memory = new MemoryProcesses({ stack, link, host, writes }, await emptyDeployment(stack, link, host));
   const controls: MemoryControls = {
     kill: (region) => memory.kill(region),
     pause: () => Promise.reject(needsServers('pause')),
@@ -73,6 +75,8 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
     restartWith: (schemaPath) => memory.restartWith(schemaPath),
     findUnreadable: (schemaPath) => memory.findUnreadable(schemaPath),
     published: async (region, type) => memory.published(region, type),
+    watchWrites: async (toLose) => writes.start(toLose),
+    stopWatching: async () => writes.stop(),
   };
   await Promise.all([serveControls(stack), serveRegionControls(stack, controls)]);
 }
@@ -135,6 +139,7 @@ interface MemoryProcessesParts {
   readonly stack: RunningStack;
   readonly link: FindLink;
   readonly host: MemoryHost;
+  readonly writes: WriteWatcher;
 }
 
 /** Starts and kills the regions, one change after another. `MemoryControls` describes the operations. */
@@ -235,6 +240,7 @@ class MemoryProcesses {
 
   private async startProcess(region: string): Promise<void> {
     if (this.processes.has(region)) return;
+    const { writes } = this.parts;
     const { version, logOf } = this.parts.host;
     const {
       types,
@@ -250,7 +256,10 @@ class MemoryProcesses {
           `the schema cannot read events that this region stores:\n  ${unreadable.join('\n  ')}`,
         );
       const host = { log, version, restart: () => this.startAgain(region, log) };
-      this.processes.set(region, await startMemoryProcess({ ...own, types, host, clusters, network }));
+      this.processes.set(
+        region,
+        await startMemoryProcess({ ...own, types, host, clusters, network, writes }),
+      );
     } catch (cause) {
       throw new DevStackError('start_failed', `region ${region} did not start: ${messageOf(cause)}`, {
         cause,

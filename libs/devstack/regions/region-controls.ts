@@ -15,8 +15,34 @@ export interface RegionControls {
   reset(): Promise<void>;
 }
 
+/** A command that a client has sent, with all its retries. */
+export interface WatchedWrite {
+  /** The number of writes that arrived before it. */
+  readonly position: number;
+  readonly mutationId: string | null;
+  readonly changes: readonly {
+    readonly type: string;
+    readonly id: string;
+    readonly kind: string;
+    readonly fields: readonly string[];
+  }[];
+  /** `lost`: it was accepted, and its client got an error. */
+  readonly outcome: 'accepted' | 'rejected' | 'lost';
+}
+
+/** The `mutationId` or the `position` of a write. */
+export type WriteChoice = string | number;
+
+/** The faults with which the test kit checks retries. */
+export interface WriteControls {
+  /** Begins a list of the writes of clients. The write `toLose` is stored without a response, and all later ones fail. */
+  watchWrites(toLose?: WriteChoice): Promise<void>;
+  /** Ends that fault, and returns the list. */
+  stopWatching(): Promise<readonly WatchedWrite[]>;
+}
+
 /** The further controls of regions in memory, which have no servers to control. */
-export interface MemoryControls extends RegionControls {
+export interface MemoryControls extends RegionControls, WriteControls {
   /** Starts the regions with the schema in this file, and keeps their data. A killed region gets it when it is started. */
   restartWith(schemaPath: string): Promise<void>;
   /** The changes by which the schema in this file cannot read stored events. */
@@ -30,11 +56,11 @@ export function serveRegionControls(
   stack: RunningStack,
   controls: RegionControls,
 ): Promise<() => Promise<void>> {
-  const methods: Readonly<Record<string, (...args: string[]) => Promise<unknown>>> = { ...controls };
+  const methods: Readonly<Record<string, (...args: never[]) => Promise<unknown>>> = { ...controls };
   return serveCalls(stack.descriptor, 'regions', async ({ method, args }: Call) => {
     const control = Object.hasOwn(methods, method) ? methods[method] : undefined;
     if (control === undefined) throw new DevStackError('not_found', `a region has no operation "${method}"`);
-    return control(...args.map(String));
+    return control(...(args.map((one) => (typeof one === 'number' ? one : String(one))) as never[]));
   });
 }
 
@@ -54,12 +80,15 @@ export function attachRegions(stack: RunningStack): RegionControls {
 
 /** The same for regions in memory. */
 export function attachMemoryRegions(stack: RunningStack): MemoryControls {
-  const request = (method: keyof MemoryControls, ...args: string[]) =>
+  const request = (method: keyof MemoryControls, ...args: (string | number)[]) =>
     call(stack.descriptor, 'regions', { method, args });
   return {
     ...attachRegions(stack),
     restartWith: async (schemaPath) => void (await request('restartWith', schemaPath)),
     findUnreadable: async (schemaPath) => (await request('findUnreadable', schemaPath)) as string[],
     published: async (region, type) => (await request('published', region, type)) as unknown[],
+    watchWrites: async (toLose) =>
+      void (await request('watchWrites', ...(toLose === undefined ? [] : [toLose]))),
+    stopWatching: async () => (await request('stopWatching')) as WatchedWrite[],
   };
 }
