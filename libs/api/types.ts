@@ -42,6 +42,8 @@ export type DryRunEntity = RequestOf<'DryRun'>['body']['entities'][number];
 export type DryRunResult = ResponseOf<'DryRun'>;
 /** Part of an atomic change that concerns one entity. */
 export type TransactionChange = RequestOf<'Transact'>['body']['changes'][number];
+/** What one run of a transaction function has read and returned. */
+export type TransactionRun = NonNullable<RequestOf<'Transact'>['body']['run']>;
 /** The response to a successful transaction. */
 export type TransactionResult = ResponseOf<'Transact'>;
 

@@ -1,4 +1,4 @@
-import { checkedOptions } from './session/guard.js';
+import { checkedOptions } from './session/check-arguments.js';
 import { systemClock, type Clock } from './clock.js';
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';

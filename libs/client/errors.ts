@@ -10,8 +10,8 @@ export type ClientErrorCode =
   | 'not_converged'
   /** Another entity has a unique value: see `ValueTaken`. */
   | 'value_taken'
-  /** A change of a strong type is based on a read that may be stale and is not validated. Nothing was sent. */
-  | 'unvalidated_input';
+  /** An earlier attempt of the same request made the transaction, and an erasure has removed its result. */
+  | 'result_erased';
 
 /** The details that an `AtollError` has besides its code and message. */
 export interface AtollErrorOptions extends ErrorOptions {

@@ -126,6 +126,11 @@ export class Failover {
     }));
   }
 
+  /** No new attempt of a call starts after this time. */
+  get timeoutMillis(): number {
+    return this.options.timeoutMillis;
+  }
+
   isAnyOtherDown(region: RegionClient): boolean {
     return this.targets.some(({ client, isDown }) => isDown && client !== region);
   }

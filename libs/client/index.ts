@@ -17,7 +17,6 @@ export { callHttp, type CallingSession, type HttpCallOptions } from './session/c
 export type { Written, WrittenValue } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/query/followed-query.js';
-export type { StrongInput } from './session/guard.js';
 export { serverTime } from './session/operations-of.js';
 export type { QueryPage, ValueCount } from './session/query/queries.js';
 export type {
@@ -28,18 +27,21 @@ export type {
   HistoryEntry,
   HistoryPage,
   Read,
-  StrongRead,
 } from './session/reads.js';
 export type { Selected, Selection } from './session/selection.js';
 export type { CallHeaders, SessionOptions } from './session/session-context.js';
 export {
-  guard,
   type BatchChange,
-  type GuardedSession,
   type Session,
+  type Transaction,
   type TransactionChange,
 } from './session/session.js';
 export type { Units } from './session/stock/take-units.js';
+export type {
+  AsJson,
+  TransactionEntities,
+  TransactionOptions,
+} from './session/transactions/transaction-api.js';
 export { ValueTaken, type UniqueApi, type UniqueOptions } from './session/unique-values.js';
 export type { ReservationOutcome } from './session/stock/with-reservation.js';
 export type { ConflictPlace, ConflictSide, IncompleteWrite, Problem } from '@atoll/api/types.js';

@@ -23,6 +23,7 @@ import type {
   QueryPage,
   TransactionChange,
   TransactionResult,
+  TransactionRun,
   WriteResult,
   WriteStatus,
 } from '@atoll/api/types.js';
@@ -86,6 +87,7 @@ export interface RegionCalls {
     changes: readonly TransactionChange[],
     options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch' | 'conditions'> & {
       readonly note?: string | undefined;
+      readonly run?: TransactionRun | undefined;
     },
   ): Promise<TransactionResult>;
   /** The entity as it was. `value` is `null` if it did not exist then. */
@@ -152,8 +154,11 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
     remove: (entity, options) => request('DELETE /v1/entities/:type/:id', { path: entity }, options, entity),
     batch: (changes, options) => request('POST /v1/batch', { body: { changes } }, options, changes[0]),
     dryRun: (entities, options) => request('POST /v1/dry-run', { body: { entities } }, options, entities[0]),
-    transact: (changes, options) =>
-      request('POST /v1/transactions', { body: { changes, note: options.note } }, options, changes[0]),
+    transact(changes, options) {
+      const { note, run } = options;
+      const entity = changes[0] ?? run?.reads[0];
+      return request('POST /v1/transactions', { body: { changes, note, run } }, options, entity);
+    },
     readAt: (entity, moment, options) =>
       orMissing(
         entity,

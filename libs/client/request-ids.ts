@@ -73,8 +73,13 @@ export class RequestIds {
 
   /** Returns the UUID for a new entity. It is always the same for the same request and step. */
   entityIdOf(step: string): string {
-    return v4({ random: createHash('sha256').update(`${this.key}\n${this.scope}\n${step}`).digest() });
+    return uuidOf(`${this.key}\n${this.scope}\n${step}`);
   }
+}
+
+/** A UUID that looks random, and is always the same for the same text. */
+export function uuidOf(text: string): string {
+  return v4({ random: createHash('sha256').update(text).digest() });
 }
 
 function jsonOf(content: unknown): Json {

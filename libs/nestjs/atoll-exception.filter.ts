@@ -18,7 +18,6 @@ const ownFaults: ReadonlySet<string> = new Set([
   'unknown_type',
   'unknown_field',
   'unknown_operation',
-  'unvalidated_input',
   'entity_damaged',
   'internal',
 ]);

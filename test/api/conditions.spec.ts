@@ -22,7 +22,7 @@ describe('a safeguard without its argument', { timeout: 60_000 }, () => {
   it.each([
     ...[...reads, { version: '*' }].map((ifUnchanged) => ({ ifUnchanged })),
     ...reads.map((basedOn) => ({ basedOn })),
-    ...[undefined, null, ''].flatMap((missing) => [{ ifExists: missing }, { inputs: missing }]),
+    ...[undefined, null, ''].map((missing) => ({ ifExists: missing })),
   ] as object[])('is rejected in each kind of write: %o', async (options) => {
     const { session, id, expectUnwritten } = await newUser();
     const change = { type: 'user', id, update: { email: 'other' }, ...options } as const;
@@ -117,8 +117,9 @@ describe('a safeguard that a write would ignore', { timeout: 60_000 }, () => {
     await session.user.update(id, fields, { ...options, ifUnchanged: await session.user.read(id, strong) });
     await session.user.delete(id);
     const read = await session.user.read(id, strong);
-    for (const basis of [{ ifUnchanged: read }, { inputs: [read] }])
-      await expect(session.user.update(id, fields, { ...options, ...basis })).rejects.toMatchObject({ code });
+    await expect(session.user.update(id, fields, { ...options, ifUnchanged: read })).rejects.toMatchObject({
+      code,
+    });
     await expect(
       session.user.update('u:never', fields, { ...options, ifUnchanged: { version: '-' } }),
     ).rejects.toMatchObject({ code });

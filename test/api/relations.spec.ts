@@ -155,7 +155,7 @@ describe('include', { timeout: 60_000 }, () => {
     await writer.payment.create('p', { payer: '7' });
     const read = await writer.payment.read('p', { consistency: 'strong', include: { payer: true } });
     expect(read.included.payer?.value.name).toBe('Name 7');
-    await writer.payment.update('p', { payer: 'author-1' }, { inputs: [read] });
+    await writer.payment.update('p', { payer: 'author-1' }, { ifUnchanged: read });
   });
 
   it('rejects a field without references, and a reference to an unknown type', async () => {

@@ -150,7 +150,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     event: restrictsNothing,
     metadata: restrictsNothing,
   } as const;
-  const create = { ...write, inputs: { '[]': 'default' }, returning: restrictsNothing } as const;
+  const create = { ...write, returning: restrictsNothing } as const;
   const remove = { ...create, ifUnchanged: rejected, ifExists: rejected };
   const update = { ...remove, basedOn: rejected, restoring: optional };
   type Api = EntityApi<typeof order>;
@@ -352,10 +352,13 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
       (body) => ({ body: { entities: [{ ...draft, changes: [{ ...set('owner'), ...body }] }] } }),
     ],
     Transact: [
-      { ...part, conditions },
-      (body) => ({
+      { ...part, conditions, ...all('run') },
+      ({ run, ...body }: { run?: unknown }) => ({
         headers: { 'atoll-max-wait': '15000' },
-        body: { changes: [{ type: 'user', id: 'u:1', ...set('email'), ...body }] },
+        body: {
+          changes: [{ type: 'user', id: 'u:1', ...set('email'), ...body }],
+          ...(run !== undefined && { run }),
+        },
       }),
     ],
   };
@@ -405,9 +408,9 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     const [table, requestOf] = requests[name]!;
     const tried: Empty[] = 'body' in operations[name] ? inJson : ["''"];
     await expectResults(table, (options) => bodyOf(sendOverHttp(base, name, requestOf(options))), tried);
-    // A flag of gRPC cannot be empty.
+    // A flag or a message of gRPC cannot be empty.
     const texts = Object.entries(table).filter(
-      ([option]) => !['removed', 'deleted', 'restoring'].includes(option),
+      ([option]) => !['removed', 'deleted', 'restoring', 'run'].includes(option),
     );
     await expectResults(
       Object.fromEntries(texts),

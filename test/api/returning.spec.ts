@@ -1,7 +1,7 @@
 import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { sentValueBytesMax } from '@atoll/api/limits.js';
-import { guard, serverTime, type Written } from '@atoll/client';
+import { serverTime, type Written } from '@atoll/client';
 import { createRegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -55,8 +55,8 @@ describe('a write with returning', () => {
 
   it('has the value of a strong write, in the region of the leader and in the other one', async () => {
     for (const [before, region] of (['us', 'eu', 'us', 'eu'] as const).entries()) {
-      const { order } = guard(sessionIn(region));
-      const { value } = await order.update('1', vote, { inputs: [], returning: ['votes'] });
+      const { order } = sessionIn(region);
+      const { value } = await order.update('1', vote, { returning: ['votes'] });
       expect(value).toEqual({ votes: before + 1 });
     }
   });

@@ -2,13 +2,11 @@ import { describe, expect, expectTypeOf, it } from 'vitest';
 import { z } from 'zod';
 import {
   AtollError,
-  guard,
   newMutationId,
   NoResponse,
   type AtollClient,
   type BatchChange,
   type BatchOutcome,
-  type GuardedSession,
   type RetryableRequest,
   type Session,
 } from '@atoll/client';
@@ -359,44 +357,6 @@ describe('a transaction', () => {
   });
 });
 
-describe('a guarded session', () => {
-  const strong = { consistency: 'strong' } as const;
-  const unvalidated = { code: 'unvalidated_input', retryable: false };
-
-  it('changes an entity only while its strong read is current, and does not check reads of others', async () => {
-    const [id, otherId] = [newId(), newId()];
-    const session = guard(client('eu').session());
-    const [own, other] = await session.account.readMany([id, otherId], strong);
-    await session.account.change(otherId, pay(1), { inputs: [] });
-    await session.account.change(id, pay(1), { inputs: [own!, other!] });
-    const stale = { code: 'precondition_failed' };
-    await expect(session.account.change(id, pay(1), { inputs: [own!] })).rejects.toMatchObject(stale);
-    await expect(session.account.delete(id, { inputs: [own!] })).rejects.toMatchObject(stale);
-    const change = { type: 'account', id, change: pay(1), inputs: [own!] } as const;
-    await expect(session.transact([change])).rejects.toMatchObject(stale);
-    expect(await session.batch([change])).toMatchObject([{ error: stale }]);
-    await session.account.change(id, pay(1), { inputs: [], ifUnchanged: await session.account.read(id) });
-  });
-
-  it('rejects weak reads, copies and two versions before it sends anything', async () => {
-    const id = newId();
-    const session = guard(client('eu').session());
-    const earlier = await session.account.read(id, strong);
-    await session.account.create(id, { cents: 1 }, { inputs: [earlier] });
-    const [weak, current] = [await session.account.read(id), await session.account.read(id, strong)];
-    // @ts-expect-error: a weak read is no input
-    await expect(session.account.change(id, pay(1), { inputs: [weak] })).rejects.toMatchObject(unvalidated);
-    for (const inputs of [[{ ...current }], [earlier, current]]) {
-      const batch = session.batch([
-        { type: 'account', id, change: pay(1), inputs: [] },
-        { type: 'account', id, change: pay(1), inputs },
-      ]);
-      await expect(batch).rejects.toMatchObject(unvalidated);
-    }
-    expect((await session.account.read(id, strong)).value?.cents).toBe(1);
-  });
-});
-
 describe('a history', () => {
   const written = async (): Promise<string> => {
     const id = newId();
@@ -668,7 +628,7 @@ describe('a reservation', () => {
 });
 
 /** The compiler checks this function. It is never called. */
-export async function typesOfSessions(session: Session<Shop>, guarded: GuardedSession<Shop>): Promise<void> {
+export async function typesOfSessions(session: Session<Shop>): Promise<void> {
   const { entities } = await session.cart.list();
   expectTypeOf(entities[0]!.value.views).toEqualTypeOf<number>();
   const { entries } = await session.cart.history('1');
@@ -700,17 +660,6 @@ export async function typesOfSessions(session: Session<Shop>, guarded: GuardedSe
   const sold = { type: 'stock', id: '1', field: 'sold', by: 1, forMillis: 1 } as const;
   // @ts-expect-error: the field is no bounded counter
   await session.withReservation('order', sold, steps);
-
-  await guarded.cart.change('1', view);
-  await guarded.batch([{ type: 'cart', id: '1', change: view }]);
-  // @ts-expect-error: a strong change lists its inputs
-  await guarded.account.change('1', pay(1));
-  // @ts-expect-error: also by the name of its type
-  await guarded.entities('account').delete('1');
-  // @ts-expect-error: also in a batch
-  await guarded.batch([{ type: 'account', id: '1', create: { cents: 1 } }]);
-  // @ts-expect-error: also in a transaction
-  await guarded.transact([{ type: 'account', id: '1', change: pay(1) }]);
 }
 
 it('confirms a reservation of a strong type while the region that made it is out of reach', async () => {

@@ -209,6 +209,7 @@ export const responses: {
       ...partOutcome,
       replayed: false,
       also: [partOutcome],
+      resultShares: ['r'],
       epoch,
       dependencies: new Map([[0, vector]]),
     },
@@ -311,6 +312,8 @@ export const localMessages: {
       user: 'u',
       domainEvent: { name: 'Paid', data: 1 },
       metadata: { a: 'b' },
+      resultShare: 'r',
+      run: { partitionKey: 'e0', reads: [{ entity: { type: 'payment', id: 'e0' }, version: vector }] },
       conditions: {
         unchanged: { fields: ['state'], digest: 'd' },
         seen: vector,
@@ -352,6 +355,7 @@ export const fullEvent: Required<Omit<Event, 'erasure' | 'isUnreadable'>> = {
   user: 'u',
   note: 'n',
   noop: true,
+  resultShare: 'r',
   domainEvent: { name: 'Paid', data: 1 },
   metadata: { a: 'b' },
 };

@@ -30,6 +30,7 @@ const constants: Readonly<Record<string, string>> = {
   'Parts of a value that transforms replace': 'schema/find-fallback changedPartsMax',
   'Changes of a batch': 'api/limits batchChangesMax',
   'Entities of a transaction': 'core/events/event groupSizeMax',
+  'Result of a transaction function': 'core/events/event resultBytesMax',
   'Stored event': 'engine/ports/limits eventBytesMax',
   'Events of a transaction': 'engine/ports/limits groupBytesMax',
   'Yjs update': 'core/policies/text updateBytesMax',

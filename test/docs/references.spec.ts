@@ -75,7 +75,7 @@ const client: Reference = {
       names: {
         'libs/client/session/session-context.ts': ['SessionOptions'],
         'libs/client/request-ids.ts': ['RetryableRequest'],
-        'libs/client/session/session.ts': ['SessionApi', 'guard'],
+        'libs/client/session/session.ts': ['SessionApi'],
         'libs/client/mutation-id.ts': ['newMutationId'],
         'libs/client/session/call-service.ts': ['callHttp', 'HttpCallOptions'],
       },
@@ -84,6 +84,14 @@ const client: Reference = {
       title: 'The entities of a type',
       introduction: 'These are the methods of `session.cart`, if `cart` is a type of the schema.',
       names: { 'libs/client/session/entities.ts': ['EntityApi'] },
+    },
+    {
+      title: 'Transaction functions',
+      introduction: '`tx` has the methods of `TransactionApi`, and one property for each strong type.',
+      names: {
+        'libs/client/session/session.ts': ['TransactionApi'],
+        'libs/client/session/transactions/transaction-api.ts': ['TransactionEntities', 'TransactionOptions'],
+      },
     },
     {
       title: 'Options and results of reads',
@@ -112,7 +120,6 @@ const client: Reference = {
           ...['Conditions', 'WaitOptions', 'Note', 'Restoring', 'Annotated', 'Returning', 'Written'],
           'EntityChange',
         ],
-        'libs/client/session/guard.ts': ['Inputs'],
         'libs/client/session/entities.ts': ['RestoreOptions'],
         'libs/client/session/operations-of.ts': ['serverTime'],
         'libs/client/session/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
@@ -155,11 +162,11 @@ const client: Reference = {
     },
   ],
   leftOut: wordsOf(`
-    AtollErrorOptions BatchChange BatchOutcome CallHeaders CallingSession
+    AsJson AtollErrorOptions BatchChange BatchOutcome CallHeaders CallingSession
     Conflict ConflictPage ConflictPlace ConflictSide Found
-    GuardedSession HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
-    PublishedEvent ReservationOutcome Restored Row Saved Selected Session StrongInput StrongRead
-    TransactionChange ValueCount WrittenValue
+    HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
+    PublishedEvent ReservationOutcome Restored Row Saved Selected Session
+    Transaction TransactionChange ValueCount WrittenValue
   `),
 };
 

@@ -87,8 +87,9 @@ function renderDeclaration(name: string, declaration: Declaration, linksOf: Link
     return [docstringOf(declaration), body];
   }
   const members: readonly ts.Node[] = declaration.members;
-  // The last overload is the general one.
-  const methods = new Map(members.filter(ts.isMethodSignature).map((one) => [one.name.getText(), one]));
+  const signatures = members.filter(ts.isMethodSignature);
+  // An overload without a docstring is a special case of the last one.
+  const methods = Map.groupBy(signatures, ({ name }) => name.getText());
   const bases = (declaration.heritageClauses ?? []).flatMap(({ types }) => types);
   const related = [
     sentence('Extends', linksOf(bases.map(({ expression }) => expression))),
@@ -97,9 +98,11 @@ function renderDeclaration(name: string, declaration: Declaration, linksOf: Link
   return [
     [docstringOf(declaration), ...related].filter(Boolean).join(' '),
     renderProperties(members.flatMap(propertiesOf), linksOf),
-    ...[...methods].flatMap(([method, node]) => [
+    ...[...methods].flatMap(([method, overloads]) => [
       `#### ${name}.${method}`,
-      ...renderCall(method, node, linksOf),
+      ...overloads
+        .filter((node) => node === overloads.at(-1) || docstringOf(node) !== '')
+        .flatMap((node) => renderCall(method, node, linksOf)),
     ]),
   ];
 }

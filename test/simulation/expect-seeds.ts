@@ -97,6 +97,15 @@ const situations = [
   'query with in',
   'unique update',
   'unique: value_taken',
+  'transaction committed',
+  'transaction ran again',
+  'transaction prevented write skew',
+  'transaction read an absent entity',
+  'transaction rejected',
+  'transaction replayed after other writes',
+  'transaction replayed after a rejection',
+  'attempts of a transaction raced',
+  'transaction replayed by another leader',
   'no_majority',
   'crash before a commit',
   'crash after a commit',
@@ -153,6 +162,7 @@ type Situation = (typeof situations)[number];
 /** The features that make a situation likely. A situation that most runs can reach needs no entry. */
 const featuresFor: Partial<Record<string, readonly Feature[]>> = {
   'bounded read': ['levels'],
+  'transaction replayed by another leader': ['transactions', 'handovers'],
   'projection equal to its region': ['publishing'],
   'command published': ['publishing'],
   'correction published': ['publishing', 'outboxes'],

@@ -1,5 +1,7 @@
 import { batchTokensMax } from '@atoll/api/limits.js';
 import type { Change } from '@atoll/api/types.js';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
@@ -7,7 +9,8 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { Annotations } from '@atoll/core/events/annotations.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { isRegister } from '@atoll/core/policies/policy-definition.js';
-import type { Command, CommandPart, Precondition } from '@atoll/engine/ports/commands.js';
+import { pathOfRead } from '@atoll/core/sessions/conditions.js';
+import { checkOf, type Command, type CommandPart, type Precondition } from '@atoll/engine/ports/commands.js';
 import type { Call } from '../operations/call.js';
 import { escapePointer } from '../operations/parse-json-body.js';
 import {
@@ -17,10 +20,13 @@ import {
   type RequestContext,
 } from '../operations/request-context.js';
 import { readVersion } from '../operations/result.js';
+import { splitResult } from './result-shares.js';
 
 export type BatchChange = Call<'Batch'>['body']['changes'][number];
 
-export type TransactionChange = Call<'Transact'>['body']['changes'][number];
+export type TransactionRequest = Call<'Transact'>['body'];
+
+type TransactionChange = TransactionRequest['changes'][number];
 
 type CommandHeaders = Pick<
   Command,
@@ -109,6 +115,24 @@ function readCondition(
     const { code, message: detail } = error;
     throw new OperatingError(code, detail, { fields: [{ path: `${path}/ifMatch`, code, detail }] });
   }
+}
+
+export function transactionCommand({ changes, note, run: sent }: TransactionRequest): CommandWithoutHeaders {
+  const shares = sent && splitResult(sent.result, changes.length);
+  const [first, ...also] = changes.map((change, index) => ({
+    ...commandPart(change, `/changes/${index}`),
+    ...omitUndefined({ resultShare: shares?.[index] }),
+  }));
+  const run = sent && {
+    partitionKey: sent.partitionKey,
+    reads: sent.reads.map(({ type, id, version }, index) => ({
+      entity: { type, id },
+      version: readVersion(version, `${pathOfRead(index)}/version`) ?? emptyVector,
+    })),
+  };
+  if (first) return { ...first, also, ...omitUndefined({ note, run }) };
+  assert(run !== undefined, 'a valid transaction has changes or a run');
+  return checkOf(run);
 }
 
 export function commandPart(

@@ -11,7 +11,8 @@ import {
   vectorObject,
   type Result,
 } from '../operations/result.js';
-import type { TransactionChange } from './write-requests.js';
+import { joinResult } from './result-shares.js';
+import type { TransactionRequest } from './write-requests.js';
 
 export function writeResult(region: string, entity: EntityRef, outcome: WriteOutcome): Result<WriteResult> {
   const { session } = outcome;
@@ -41,10 +42,30 @@ export function writeResponse(
   };
 }
 
-export function changedEntities(
+export function transactionResponse(
+  region: string,
   outcome: WriteOutcome,
-  changes: readonly TransactionChange[],
+  request: TransactionRequest,
+): TransactionResult {
+  const { mutationId, replayed, confirmed, resultShares, session } = outcome;
+  return {
+    mutationId,
+    changes: changedEntities(outcome, request),
+    ...(resultShares && { result: joinResult(resultShares) }),
+    replayed,
+    confirmed,
+    ...epochField(outcome),
+    region,
+    session,
+  };
+}
+
+function changedEntities(
+  outcome: WriteOutcome,
+  { changes, run }: TransactionRequest,
 ): TransactionResult['changes'] {
+  // The first attempt may have changed other entities.
+  if (run && outcome.replayed) return [];
   const parts = [outcome, ...(outcome.also ?? [])];
   return parts.flatMap(({ dot, seen, changed }, index) => {
     const change = changes[index];
@@ -75,11 +96,11 @@ export function throwIncompleteWrite(error: unknown): never {
   });
 }
 
-export function throwIncompleteTransaction(error: unknown, changes: readonly TransactionChange[]): never {
+export function throwIncompleteTransaction(error: unknown, request: TransactionRequest): never {
   if (!(error instanceof AcksIncomplete)) throw error;
   const { outcome, unconfirmed } = error;
   const { mutationId, session, replayed, confirmed } = outcome;
-  const changed = changedEntities(outcome, changes);
+  const changed = changedEntities(outcome, request);
   throw new OperatingError('acks_incomplete', error.message, {
     properties: {
       mutationId,

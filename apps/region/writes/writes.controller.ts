@@ -18,7 +18,7 @@ import { indexOfChangedPart, MergedValues } from '../entities/merged-values.js';
 import { Operation, Valid } from '../http/operation.decorator.js';
 import type { Call, ResultOf } from '../operations/call.js';
 import type { RequestContext } from '../operations/request-context.js';
-import { epochField, type Result } from '../operations/result.js';
+import type { Result } from '../operations/result.js';
 import { toAtollError } from '../operations/to-atoll-error.js';
 import { ErrorReporter } from '../telemetry/error-reporter.js';
 import {
@@ -29,14 +29,15 @@ import {
   omitUndefined,
   readChange,
   requestOfChange,
+  transactionCommand,
   type BatchChange,
   type CommandWithoutHeaders,
 } from './write-requests.js';
 import {
-  changedEntities,
   patchPath,
   throwIncompleteTransaction,
   throwIncompleteWrite,
+  transactionResponse,
   withPaths,
   writeResponse,
   writeResult,
@@ -153,26 +154,20 @@ export class WritesController {
   }
 
   @Operation('Transact')
-  async transact(
-    @Valid() { request, body: { changes, note } }: Call<'Transact'>,
-  ): Promise<ResultOf<'Transact'>> {
+  async transact(@Valid() { request, body }: Call<'Transact'>): Promise<ResultOf<'Transact'>> {
     const { region } = this.identity;
     if (request.ifMatch !== undefined)
       throw new OperatingError(
         'invalid_request',
         'Give each change its ifMatch: there are several entities.',
       );
-    const [first, ...also] = changes.map((change, index) => commandPart(change, `/changes/${index}`));
-    if (first === undefined) throw new OperatingError('invalid_request', 'The request has no changes.');
+    for (const { type } of body.run?.reads ?? []) this.permissions.require(request.caller, 'read', type);
     const { maxWaitMillis, failsFast, acks } = request;
     const outcome = await this.execute(
-      { ...first, also, ...omitUndefined({ note }), ...commandHeaders(request) },
+      { ...transactionCommand(body), ...commandHeaders(request) },
       { maxWaitMillis, failsFast, acks },
-    ).catch((error: unknown) => throwIncompleteTransaction(error, changes));
-    const { mutationId, replayed, confirmed, session } = outcome;
-    const changed = changedEntities(outcome, changes);
-    const write = { mutationId, changes: changed, replayed, confirmed };
-    return { body: { ...write, ...epochField(outcome), region, session }, session };
+    ).catch((error: unknown) => throwIncompleteTransaction(error, body));
+    return { body: transactionResponse(region, outcome, body), session: outcome.session };
   }
 
   /** Writes of other access tokens are shown to operators only. */

@@ -6,7 +6,8 @@ import {
 import { z } from 'zod';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import type { ErrorCode } from '@atoll/core/errors.js';
-import { groupSizeMax } from '@atoll/core/events/event.js';
+import { groupSizeMax, resultBytesMax } from '@atoll/core/events/event.js';
+import { entityIdLengthMax } from '@atoll/core/events/event-codec.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import { versionLengthMax } from '../etag.js';
 import { batchBodyBytesMax, batchChangesMax, operationsMax, sessionLengthMax } from '../limits.js';
@@ -134,8 +135,37 @@ const transactionChange = batchChange
   .extend({ conditions: json.optional().meta({ description: 'As the header Atoll-Conditions' }) })
   .meta({ id: 'TransactionChange', description: 'Part of an atomic change that concerns one entity' });
 
+const transactionRead = z
+  .strictObject({ type: typeName, id: entityId, version: sentVersion })
+  .meta({ id: 'TransactionRead', description: 'A read at level `strong`, also of an absent entity' });
+
+const transactionRun = z
+  .strictObject({
+    partitionKey: text(entityIdLengthMax).refine(isWellFormed, badText),
+    reads: z.array(transactionRead).max(groupSizeMax).meta({
+      description: 'If one of them has changed, the request fails with `precondition_failed` at its path',
+    }),
+    result: z
+      .string()
+      .refine((sent) => Buffer.byteLength(sent) <= resultBytesMax, `It has at most ${resultBytesMax} bytes.`)
+      .meta({ description: 'It is stored with the changes. Only a retry of the same caller gets it' }),
+  })
+  .meta({
+    id: 'TransactionRun',
+    description:
+      'One run of a transaction function. All runs share an idempotency key. After one has made changes, the others get its `result`, whatever they have read or changed. A run without changes is only checked, and stores nothing',
+  });
+
 const transactionRequest = z
-  .strictObject({ changes: z.array(transactionChange).min(1).max(groupSizeMax), note: sentNote.optional() })
+  .strictObject({
+    changes: z.array(transactionChange).max(groupSizeMax),
+    note: sentNote.optional(),
+    run: transactionRun.optional(),
+  })
+  .refine(({ changes, run }) => changes.length > 0 || run !== undefined, {
+    path: ['changes'],
+    error: 'A transaction without `run` needs at least one change.',
+  })
   .meta({
     id: 'TransactionRequest',
     description:
@@ -197,9 +227,12 @@ const write = z
 const transaction = z
   .strictObject({
     mutationId: z.string(),
-    changes: z
-      .array(z.strictObject({ type, id, dot, version, seen: vector, changed }))
-      .meta({ description: 'Result for each entity, in the order of the request' }),
+    changes: z.array(z.strictObject({ type, id, dot, version, seen: vector, changed })).meta({
+      description: 'Result for each entity, in the order of the request. Empty for a replayed `run`',
+    }),
+    result: z.string().optional().meta({
+      description: 'Only for a replayed `run`: the first result. Absent after an erasure of a changed entity',
+    }),
     replayed: z
       .boolean()
       .meta({ description: 'The change was executed before; this is the result of that execution' }),

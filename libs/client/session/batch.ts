@@ -2,7 +2,7 @@ import { batchChangesMax, sessionLengthMax } from '@atoll/api/limits.js';
 import type { BatchChange } from '@atoll/api/types.js';
 import { AtollError, RequestRejected } from '../errors.js';
 import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
-import { checkedOptions } from './guard.js';
+import { checkedOptions } from './check-arguments.js';
 import {
   checkedPurpose,
   checkWholeValues,

@@ -41,6 +41,7 @@ export const callTimeoutMillis = 30_000;
 const inconclusiveCodes: ReadonlySet<unknown> = new Set([
   'mutation_reused',
   'mutation_expired',
+  'result_erased',
   'invalid_session',
   'session_lost_writes',
   'entity_quarantined',

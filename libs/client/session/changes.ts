@@ -7,7 +7,7 @@ import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { EntityOperation, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
-import { checkedOptions, checkConditions, checkText, requiredVersion, type Inputs } from './guard.js';
+import { checkedOptions, checkConditions, checkText } from './check-arguments.js';
 import { innermostOf, operationsOf } from './operations-of.js';
 import type { FieldList, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
@@ -21,7 +21,7 @@ export interface Basis {
 }
 
 /** The conditions for the change of one entity. A condition that is `undefined` fails with `invalid_request`. */
-export interface Conditions<B = Basis> extends Partial<Inputs> {
+export interface Conditions<B = Basis> {
   /** Fails with `precondition_failed` unless the entity has the `version` of this read. */
   readonly ifUnchanged?: B;
   /** Fails with `precondition_failed` unless the entity exists. Default: a change creates the entity. */
@@ -86,7 +86,7 @@ export type EntityChange<Type extends string, E> = { readonly type: Type; readon
   EventInput<E>
 > &
   (
-    | ({ readonly create: NewEntity<E> } & Without<'update' | 'change' | 'delete'> & Partial<Inputs>)
+    | ({ readonly create: NewEntity<E> } & Without<'update' | 'change' | 'delete'>)
     | ({ readonly update: EntityUpdate<E, Basis> } & Without<'create' | 'change' | 'delete'> & Conditions)
     | ({ readonly change: Operations<E> } & Without<'create' | 'update' | 'delete'> & Conditions)
     | ({ readonly delete: true } & Without<'create' | 'update' | 'change'> & Omit<Conditions, 'basedOn'>)
@@ -154,16 +154,16 @@ export const waitOptionNames = ['consistency', 'acks', 'maxWaitMillis'] satisfie
 
 const changeNames = [
   ...(['type', 'id', 'create', 'update', 'change', 'delete'] as const),
-  ...(['ifUnchanged', 'ifExists', 'basedOn', 'inputs', 'note', 'restoring', 'event', 'metadata'] as const),
+  ...(['ifUnchanged', 'ifExists', 'basedOn', 'note', 'restoring', 'event', 'metadata'] as const),
 ] satisfies (keyof AnyChange)[];
 
 /**
  * The change as the API takes it, without its note.
  *
- * @throws AtollError `unvalidated_input`, `invalid_request`, `precondition_failed`
+ * @throws AtollError `invalid_request`, `precondition_failed`
  */
 export function encodeChange(change: AnyChange): EncodedChange {
-  const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
+  const { type, id, create, update, basedOn, ifUnchanged, ifExists } = change;
   checkedOptions(change, changeNames);
   for (const name of ['delete', 'restoring'] as const)
     if (change[name] !== undefined && typeof change[name] !== 'boolean')
@@ -188,7 +188,7 @@ export function encodeChange(change: AnyChange): EncodedChange {
         );
   // An update without a field creates nothing.
   const mustExist = ifExists || (update !== undefined && operations.length === 0);
-  const version = requiredVersion(change, inputs, ifUnchanged?.version);
+  const version = ifUnchanged?.version;
   if (mustExist && version !== undefined) checkExistence(change, version);
   const ifMatch = version ?? (mustExist ? '*' : undefined);
   return {
@@ -206,16 +206,15 @@ export function encodeChange(change: AnyChange): EncodedChange {
 
 /** A request can require a version or the existence, not both. So the read of that version must show that the entity exists. */
 function checkExistence(change: AnyChange, version: string): void {
-  const { type, id, ifExists, ifUnchanged, inputs = [] } = change;
-  const reads = [ifUnchanged, ...inputs.filter((input) => input.type === type && input.id === id)];
-  const values = reads.map((read: Basis | undefined) => read?.value).filter((value) => value !== undefined);
-  if (version === versionOfNoEvents || values.includes(null))
+  const { type, id, ifExists, ifUnchanged } = change;
+  const value = ifUnchanged?.value;
+  if (version === versionOfNoEvents || value === null)
     throw ifExists
       ? new AtollError('precondition_failed', `${type}/${id} did not exist in the read (ifExists)`, {
           retryable: false,
         })
       : invalidRequest(describeEmptyUpdate(change));
-  if (ifExists && values.length === 0)
+  if (ifExists && value === undefined)
     throw invalidRequest('ifExists beside ifUnchanged needs a read with its value; give the whole read');
 }
 

@@ -36,7 +36,7 @@ import {
 } from './changes.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './query/followed-query.js';
-import { checkedOptions, checkText, checkConditions, markAsStrong, type Inputs } from './guard.js';
+import { checkedOptions, checkText, checkConditions } from './check-arguments.js';
 import { readIncluding, type AnyInclude, type Include, type Included, type Includes } from './include.js';
 import {
   queryIndex,
@@ -66,7 +66,6 @@ import {
   type PointInTimeOptions,
   type Read,
   type ReadOptions,
-  type StrongRead,
 } from './reads.js';
 import { rejectUndefined } from './query/reject-undefined.js';
 import { relist } from '../feeds/relist.js';
@@ -81,9 +80,8 @@ type ChangeOptions<E, B = Basis> = Conditions<B> &
   Purpose &
   Restoring &
   Annotated<EventInput<E>>;
-type CreateOptions<E> = Partial<Inputs> & WaitOptions & Note & Purpose & Annotated<EventInput<E>>;
+type CreateOptions<E> = WaitOptions & Note & Purpose & Annotated<EventInput<E>>;
 type DeleteOptions<E> = Omit<Conditions, 'basedOn'> & WaitOptions & Note & Purpose & Annotated<EventInput<E>>;
-type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 
 interface RestoreOptions<E> extends WaitOptions, Note, Purpose, Annotated<EventInput<E>> {
   /** The read of the entity that the user saw. */
@@ -134,19 +132,11 @@ interface PageSize {
 
 /** All entities of one type. `E` is its schema, and `All` has all types of the schema by name. */
 export interface EntityApi<E, All = unknown> {
-  read<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
-    id: string,
-    options: StrongReadOptions & Select<Names> & Include<E, With>,
-  ): Promise<StrongRead<Selected<E, Names>> & Included<E, All, With>>;
-  /** Reads the entity. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
+  /** Reads the entity. Its `value` is `null` if it does not exist. */
   read<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     id: string,
     options?: ReadOptions & Select<Names> & Include<E, With>,
   ): Promise<Read<Selected<E, Names>> & Included<E, All, With>>;
-  readMany<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
-    ids: readonly string[],
-    options: StrongReadOptions & Select<Names> & Include<E, With>,
-  ): Promise<readonly (StrongRead<Selected<E, Names>> & Included<E, All, With>)[]>;
   /** Reads any number of entities, in the order of the ids. It takes one request per 500. */
   readMany<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     ids: readonly string[],
@@ -269,29 +259,6 @@ export interface EntityApi<E, All = unknown> {
   restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored>;
 }
 
-/** A strong type in a guarded session: each change lists its `inputs`. */
-export interface GuardedEntityApi<E, All = unknown> extends Omit<
-  EntityApi<E, All>,
-  'create' | 'update' | 'change' | 'delete'
-> {
-  create<const R extends ReturnedFields<E> = undefined>(
-    id: string,
-    fields: NewEntity<E>,
-    options: CreateOptions<E> & Inputs & Returning<R>,
-  ): Promise<WrittenWith<E, R>>;
-  update<const R extends ReturnedFields<E> = undefined>(
-    id: string,
-    fields: EntityUpdate<E, Basis>,
-    options: ChangeOptions<E> & Inputs & Returning<R>,
-  ): Promise<WrittenWith<E, R>>;
-  change<const R extends ReturnedFields<E> = undefined>(
-    id: string,
-    operations: Operations<E>,
-    options: ChangeOptions<E> & Inputs & Returning<R>,
-  ): Promise<WrittenWith<E, R>>;
-  delete(id: string, options: DeleteOptions<E> & Inputs): Promise<Written>;
-}
-
 const conflictFilterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
 const readNames = [...readOptionNames, 'select'];
 
@@ -333,9 +300,7 @@ export class Entities<E> implements EntityApi<E> {
         region.read({ type, id }, { ...call, select }),
       );
       context.seenOf(type).noteRead(result, select);
-      const read = readOf<E>(result, { region: result.region, syncing });
-      if (options.consistency === 'strong') markAsStrong(read);
-      return read;
+      return readOf<E>(result, { region: result.region, syncing });
     };
     return readIncluding(context, type, options as AnyInclude, readOne, (read) => [read]) as Promise<Result>;
   }

@@ -4,7 +4,7 @@ import { groupBy } from '@atoll/core/encoding/collections.js';
 import { isEntityRef } from '@atoll/core/events/event-codec.js';
 import type { EntityReferences } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
-import { checkedOptions } from './guard.js';
+import { checkedOptions } from './check-arguments.js';
 import { isPlainObject } from './operations-of.js';
 import { readEntities, type Found, type Read, type ReadOptions } from './reads.js';
 import type { FieldList, Select, Selected } from './selection.js';

@@ -81,6 +81,21 @@ export class PositionWarnings {
     };
   }
 
+  /** @returns a function to call if the transaction fails, and its next call will be its retry */
+  checkTransaction(partitionKey: string, purpose: string): () => void {
+    const use = this.useOf([partitionKey, purpose]);
+    if (!this.has(use)) {
+      this.add(use);
+      return () => this.uses.delete(use);
+    }
+    warn(
+      'A request calls transact twice, with the same partition key and purpose. ' +
+        'If its retry skips one call, or makes them in another order, one call gets the result of the other. ' +
+        'Give each call its own purpose: transact(key, `refund ${meeting.id}`, work).',
+    );
+    return () => undefined;
+  }
+
   noteList(): void {
     if (!this.has(listRead)) this.add(listRead);
   }

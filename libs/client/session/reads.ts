@@ -5,7 +5,7 @@ import type { EntitySchema, EntityValue, EntityEvent } from '@atoll/schema';
 import type { CallOptions } from '../api-call.js';
 import { AtollError } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
-import { checkedOptions, checkText, markAsStrong, type StrongInput } from './guard.js';
+import { checkedOptions, checkText } from './check-arguments.js';
 import type { SessionContext } from './session-context.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
@@ -45,9 +45,6 @@ export interface Read<E> extends Source {
    */
   readonly erasureVersion?: string;
 }
-
-/** A read at level `strong`. It can be one of the `inputs` of a change. */
-export type StrongRead<E> = Read<E> & StrongInput;
 
 /** Either `at`, for the value at a time, or `before`, for the value just before the event with this id (`dot`). */
 export type PointInTimeOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
@@ -170,7 +167,6 @@ export async function readEntities<E>(
     for (const entity of result.entities) context.seenOf(type).noteRead(entity, noted);
     reads.push(...result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing })));
   }
-  if (options.consistency === 'strong') reads.forEach(markAsStrong);
   return reads;
 }
 

@@ -98,11 +98,23 @@ export class RequestSteps {
       failed: (error) => {
         forget?.();
         if (!(error instanceof AtollError)) return;
-        // A session gets `session_lost_writes` only once, so the same write can succeed afterwards.
-        const canSucceedLater = error.retryable || error.code === 'session_lost_writes';
+        const canSucceedLater = isTransient(error);
         const isRoundOfLoop = canLoop && loopCodes.has(error.code);
         if (canSucceedLater || isRoundOfLoop)
           this.addFailure({ step, isRoundOfLoop, content: canSucceedLater ? contentOf(changes) : undefined });
+      },
+    };
+  }
+
+  /** The step of a transaction function. Its name does not depend on its writes, which differ between its runs. */
+  nextTransaction(partitionKey: string, purpose: string): WriteStep {
+    const forget = this.warnings?.checkTransaction(partitionKey, purpose);
+    const step = this.nextWrite(['transaction function', partitionKey], [], purpose);
+    return {
+      name: step.name,
+      failed: (error) => {
+        if (error instanceof AtollError && isTransient(error)) forget?.();
+        step.failed(error);
       },
     };
   }
@@ -172,6 +184,11 @@ export class RequestSteps {
   private canTakeFrom(run: Run | undefined): boolean {
     return run === this.currentRun || (run?.state === 'ended' && this.canTakeFrom(run.parent));
   }
+}
+
+/** A session gets `session_lost_writes` only once, so the same write can succeed afterwards. */
+function isTransient({ retryable, code }: AtollError): boolean {
+  return retryable || code === 'session_lost_writes';
 }
 
 function isConditional({ ifMatch, ifNoneMatch, observed }: TransactionChange): boolean {

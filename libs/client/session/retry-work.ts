@@ -1,7 +1,7 @@
 import { sleep } from '../clock.js';
 import { invalidRequest } from '../errors.js';
 import { backoffMillis } from '../retry.js';
-import { checkedOptions, checkText } from './guard.js';
+import { checkedOptions, checkText } from './check-arguments.js';
 import type { SessionContext } from './session-context.js';
 
 /** See `Session.retry`. */

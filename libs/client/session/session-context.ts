@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import type { EntityRef } from '@atoll/api/types.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -9,7 +10,7 @@ import type { AcksOptions, CallOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
-import { checkedOptions } from './guard.js';
+import { checkedOptions } from './check-arguments.js';
 import { PositionWarnings } from './position-warnings.js';
 import { Scans } from './query/scans.js';
 import { RequestSteps, type StepOwner } from './request-steps.js';
@@ -75,6 +76,17 @@ const catchUpMillis = 500;
 /** A region keeps its tokens below this length where it can. Services pass them on in headers. */
 const shortTokenLength = 2_048;
 
+/** A run of a transaction function, as the calls of its session see it. */
+export interface RunningTransaction {
+  readonly isRunning: boolean;
+  newId(purpose: string): string;
+  /** Fails the run, and throws the error. */
+  fail(error: unknown): never;
+}
+
+/** The transaction function around the calling code, and the request of its session. */
+const transactions = new AsyncLocalStorage<{ readonly request: object; readonly run: RunningTransaction }>();
+
 /** The state that the calls of one session share. */
 export class SessionContext {
   readonly failover: Failover;
@@ -92,6 +104,8 @@ export class SessionContext {
   private readonly firstToken: string | undefined;
   private sender: Sender | undefined;
   readonly traceparent: string | undefined;
+  /** Shared by the sessions of one request, which has one per deployment. */
+  private readonly request: object;
   private combining: Promise<unknown> | undefined;
 
   constructor(
@@ -110,6 +124,7 @@ export class SessionContext {
     this.firstToken = this.tokens.all;
     this.traceparent = traceparent;
     this.identify = lateSender?.identify;
+    this.request = lateSender?.request ?? this;
     if (!lateSender)
       this.sender = {
         user: userIdOf(user),
@@ -134,7 +149,28 @@ export class SessionContext {
     return this.sender?.ids;
   }
 
+  /** Runs a transaction function. Inside it, `newId` belongs to the transaction, and the session rejects writes. */
+  runInside<T>(run: RunningTransaction, work: () => T): T {
+    return transactions.run({ request: this.request, run }, work);
+  }
+
+  private get transaction(): RunningTransaction | undefined {
+    const { request, run } = transactions.getStore() ?? {};
+    return request === this.request && run?.isRunning ? run : undefined;
+  }
+
+  /** A transaction function can run many times, and only its writes through `tx` take effect once. */
+  private rejectInsideTransaction(): void {
+    this.transaction?.fail(
+      invalidRequest(
+        'a transaction function can run many times, so it cannot write or call a service through the session; write through tx, or do this after the transaction',
+      ),
+    );
+  }
+
   newId(purpose: string): string {
+    const { transaction } = this;
+    if (transaction) return transaction.newId(purpose);
     this.steps.warnings?.checkNewId(purpose);
     return this.ids?.entityIdOf(this.steps.next('new id', purpose)) ?? randomUUID();
   }
@@ -142,6 +178,7 @@ export class SessionContext {
   headersFor(purpose: string): CallHeaders {
     if (typeof purpose !== 'string' || purpose === '')
       throw invalidRequest('a call needs a purpose, for example "order 17"');
+    this.rejectInsideTransaction();
     const key = this.ids?.keyOf(this.steps.next('call', purpose));
     const token = this.header.read();
     return {
@@ -152,6 +189,7 @@ export class SessionContext {
 
   /** @param region named by the id of a request without a key. Default: the region that gets the next call */
   mutationId(step: string, region?: string): string {
+    this.rejectInsideTransaction();
     return this.ids?.idOf(step) ?? newMutationId(region ?? this.failover.current.region);
   }
 
@@ -230,6 +268,7 @@ export class SessionContext {
     options: SendOptions,
     request: Attempt<T>,
   ): Promise<T & { readonly syncing: boolean }> {
+    this.rejectInsideTransaction();
     this.sender ??= this.identify?.();
     this.scans.noteWrites(entities);
     const attempts = new WriteAttempts(this.canBeRetried);

@@ -9,8 +9,8 @@ import {
   type WaitOptions,
   type Written,
 } from './changes.js';
-import { Entities, type EntityApi, type GuardedEntityApi } from './entities.js';
-import type { Inputs } from './guard.js';
+import { Entities, type EntityApi } from './entities.js';
+import { invalidRequest } from '../errors.js';
 import { retryWork } from './retry-work.js';
 import {
   SessionContext,
@@ -20,6 +20,9 @@ import {
 } from './session-context.js';
 import type { UnitSteps } from './stock/attempt-work.js';
 import { takeUnits, type Units } from './stock/take-units.js';
+import type { OpenTransaction } from './transactions/open-transaction.js';
+import { transactFunction } from './transactions/transact-function.js';
+import type { AsJson, TransactionEntities, TransactionOptions } from './transactions/transaction-api.js';
 import { UniqueValues, type UniqueApi, type UniqueOptions } from './unique-values.js';
 import {
   withReservation,
@@ -35,23 +38,32 @@ type StrongNamesOf<S> = {
   [T in NamesOf<S>]: EntitiesOf<S>[T] extends { readonly consistency: 'strong' } ? T : never;
 }[NamesOf<S>];
 
-/** `Guarded`, here and below: the types whose changes must list their `inputs`. */
-type ApiOf<S, T extends NamesOf<S>, Guarded> = [T] extends [Exclude<T, Guarded>]
-  ? EntityApi<EntitiesOf<S>[T], EntitiesOf<S>>
-  : GuardedEntityApi<EntitiesOf<S>[T], EntitiesOf<S>>;
-
-type ChangeOf<S, Names, Guarded> = unknown extends S
+type ChangeOf<S, Names> = unknown extends S
   ? AnyChange
-  : {
-      [T in NamesOf<S>]: T extends Names
-        ? EntityChange<T, EntitiesOf<S>[T]> & (T extends Guarded ? Inputs : unknown)
-        : never;
-    }[NamesOf<S>];
+  : { [T in NamesOf<S>]: T extends Names ? EntityChange<T, EntitiesOf<S>[T]> : never }[NamesOf<S>];
 
 /** One change of `Session.batch`. `S` is the type of the schema. */
-export type BatchChange<S, Guarded = never> = ChangeOf<S, string, Guarded> & Note & Purpose;
+export type BatchChange<S> = ChangeOf<S, string> & Note & Purpose;
 /** One change of `Session.transact`. */
-export type TransactionChange<S, Guarded = never> = ChangeOf<S, StrongNamesOf<S>, Guarded>;
+export type TransactionChange<S> = ChangeOf<S, StrongNamesOf<S>>;
+
+/** Without a schema, the region checks that a type is strong. */
+type TransactionNamesOf<S> = string extends NamesOf<S> ? NamesOf<S> : StrongNamesOf<S>;
+
+/** The members of `tx` besides its entity types. */
+interface TransactionApi<S> {
+  /** A UUID for a new entity. Each run of the function gets the same ids, in the order of the calls. */
+  newId(purpose?: string): string;
+  /** The entities of a type by its name. `tx.entities('room')` is the same as `tx.room`. */
+  entities<T extends TransactionNamesOf<S>>(type: T): TransactionEntities<EntitiesOf<S>[T]>;
+}
+
+/** `tx`, the argument of a transaction function. It has one property per strong type of the schema. */
+export type Transaction<S> = TransactionApi<S> & {
+  readonly [T in Exclude<TransactionNamesOf<S>, keyof TransactionApi<S>>]: TransactionEntities<
+    EntitiesOf<S>[T]
+  >;
+};
 
 type BoundedCountersOf<E> =
   E extends EntitySchema<infer F>
@@ -70,7 +82,7 @@ type ReservedUnitsOf<S> = unknown extends S
       }[NamesOf<S>];
 
 /** The members of a session besides its entity types. If a type has one of these names, use `entities(type)` for it. */
-interface SessionApi<S, Guarded> {
+interface SessionApi<S> {
   /** The session token. Return it with your response, and pass it to the session of the next request. */
   readonly token: string | undefined;
   /**
@@ -97,25 +109,45 @@ interface SessionApi<S, Guarded> {
    */
   addToken(token: string | null | undefined, sent?: CallHeaders): void;
   /** The entities of a type by its name. `session.entities('cart')` is the same as `session.cart`. */
-  entities<T extends NamesOf<S>>(type: T): ApiOf<S, T, Guarded>;
+  entities<T extends NamesOf<S>>(type: T): EntityApi<EntitiesOf<S>[T], EntitiesOf<S>>;
   /**
    * Makes many changes with few requests. It is not atomic: each change is retried on its own, and takes effect once.
    * Changes of one entity keep their order, and need one request each. After a `retryable` error, the changes that still
    * wait for their request are not sent, and fail with `unavailable`.
    *
    * @returns one outcome per change, in the same order. The error of a change is not thrown
-   * @throws AtollError `unvalidated_input`, or `invalid_request` for an object without operators, before anything is sent
+   * @throws AtollError `invalid_request` for an object without operators, before anything is sent
    */
-  batch(changes: readonly BatchChange<S, Guarded>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
+  batch(changes: readonly BatchChange<S>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
   /**
-   * Changes up to 100 entities atomically. They must have strong types, and share a partition key. A retried request must
+   * Runs a function as a serializable transaction over up to 100 entities of strong types with one partition key. If
+   * an entity that it has read through `tx` changes before the commit, the function runs again. So it must
+   * have no other effects, and a write through the session inside it fails.
+   *
+   * A retried request gets the result of the run that has written, whatever the function decides now. A run
+   * that throws or writes nothing is checked too, but stores nothing, so its retry decides again.
+   *
+   * @param partitionKey the part of the ids that `partitionBy` selects, for example `acme`
+   * @param purpose names the call, as for `take`
+   * @returns the function's result as parsed JSON. It has at most 2,048 bytes
+   * @throws AtollError `cross_partition`, `too_large`, `result_erased`, the errors of a single change, or
+   *   `unavailable` if conflicts last for the client's `timeoutMillis`; also what `work` throws
+   */
+  transact<T>(
+    partitionKey: string,
+    purpose: string,
+    work: (tx: Transaction<S>) => T | Promise<T>,
+    options?: TransactionOptions,
+  ): Promise<AsJson<T>>;
+  /**
+   * Changes up to 100 entities atomically, without reading them. They must have strong types, and share a partition key. A retried request must
    * list them in the same order.
    *
    * @returns one result per change, in the same order
    * @throws AtollError `cross_partition`, `duplicate_entity`, and the errors of a single change
    */
   transact(
-    changes: readonly TransactionChange<S, Guarded>[],
+    changes: readonly TransactionChange<S>[],
     options?: WaitOptions & Note & Purpose,
   ): Promise<readonly Written[]>;
   /** Returns methods that write a strong type, and keep the values of some fields unique. */
@@ -162,7 +194,7 @@ interface SessionApi<S, Guarded> {
    *
    * @param purpose names the call, as for `take`
    * @param options `attempts` is the maximum number of runs. Default 3
-   * @throws the error of the last run
+   * @returns the result of the first run that succeeds. If none does, the call throws the error of the last
    */
   retry<T>(purpose: string, work: () => Promise<T>, options?: { readonly attempts?: number }): Promise<T>;
 }
@@ -180,17 +212,9 @@ interface SessionApi<S, Guarded> {
  * const { value } = await atoll.session({ token: session.token }).cart.read('42');
  * ```
  */
-export type Session<S, Guarded = never> = SessionApi<S, Guarded> & {
-  readonly [T in Exclude<NamesOf<S>, keyof SessionApi<S, Guarded>>]: ApiOf<S, T, Guarded>;
+export type Session<S> = SessionApi<S> & {
+  readonly [T in Exclude<NamesOf<S>, keyof SessionApi<S>>]: EntityApi<EntitiesOf<S>[T], EntitiesOf<S>>;
 };
-
-/** A session in which each change of a strong type must list its `inputs`, so that none is based on a stale read. */
-export type GuardedSession<S> = Session<S, StrongNamesOf<S>>;
-
-/** Returns the same session as a `GuardedSession`: the compiler then requires `inputs` for each change of a strong type. */
-export function guard<S>(session: Session<S>): GuardedSession<S> {
-  return session as unknown as GuardedSession<S>;
-}
 
 /** The same symbol in the ES module and in the CommonJS bundle: a service can load both. */
 const contextKey = Symbol.for('atoll.session-context');
@@ -216,7 +240,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     traceCall({ operation, traceparent }, call);
   const entitiesOf = (type: string) =>
     traceMethods(new Entities(context, type), entityCalls, { type, traceparent });
-  const api: SessionApi<Atoll, never> = {
+  const api: SessionApi<Atoll> = {
     get token() {
       return context.tokens.all;
     },
@@ -225,7 +249,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     addToken: (token, sent) => context.header.add(String(token ?? ''), sent?.['atoll-session']),
     entities: (type) => entitiesOf(type) as never,
     batch: (changes, waits) => traced('batch', () => batch(context, changes, waits)),
-    transact: (changes, waits) => traced('transact', () => transact(context, changes, waits)),
+    transact: (...given: unknown[]) => traced('transact', () => transactInAnyForm(context, given)) as never,
     unique: (unique) =>
       traceMethods(new UniqueValues(context, unique), uniqueCalls, {
         type: unique.type,
@@ -236,12 +260,31 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
       traced('withReservation', () => withReservation(context, purpose, units, steps)),
     retry: (purpose, work, limits) => retryWork(context, purpose, work, limits),
   };
+  return withEntityTypes(Object.defineProperty(api, contextKey, { value: context })) as unknown as Session<S>;
+}
+
+async function transactInAnyForm(context: SessionContext, given: readonly unknown[]): Promise<unknown> {
+  if (Array.isArray(given[0])) return transact(context, given[0], given[1] as WaitOptions | undefined);
+  const [partitionKey, purpose, work, options] = given as [string, string, unknown, TransactionOptions?];
+  if (typeof work !== 'function')
+    throw invalidRequest(
+      'transact: expected a partition key, a purpose and a function, or an array of changes',
+    );
+  const txOf = (open: OpenTransaction) =>
+    withEntityTypes({
+      newId: (name = '') => open.newId(name),
+      entities: (type: string) => open.entities(type),
+    });
+  return transactFunction(context, { partitionKey, purpose, work: (open) => work(txOf(open)), options });
+}
+
+/** Makes `api.cart` the same as `api.entities('cart')`, without a schema. */
+function withEntityTypes<Api extends { entities(type: string): unknown }>(api: Api): Api {
   return new Proxy(api, {
     get: (target, name, receiver) => {
-      if (name === contextKey) return context;
       if (typeof name !== 'string' || name in target) return Reflect.get(target, name, receiver) as unknown;
       // A promise would call `then` of a session that it resolves with.
-      return name === 'then' ? undefined : entitiesOf(name);
+      return name === 'then' ? undefined : api.entities(name);
     },
-  }) as unknown as Session<S>;
+  });
 }

@@ -87,7 +87,7 @@ describe('unique values', { timeout: 60_000 }, () => {
   });
 
   it('fail with a retryable error while other requests keep changing the same field', async () => {
-    const atoll = near();
+    const atoll = client('us', { connectMillis: 30_000, timeoutMillis: 2_000 });
     const users = atoll.session().unique(unique);
     await users.create('u:busy', { email: 'busy' });
     const us = regionOf(atoll, 'us');

@@ -1,11 +1,12 @@
 import { createHmac } from 'node:crypto';
-import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
+import type { JsonObject } from '@atoll/api/types.js';
 import { toIsoTime } from '@atoll/core/encoding/instants.js';
+import { partitionKey, type PartitionRule } from '@atoll/core/events/sharding.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
-import type { AcksOptions } from '../api-call.js';
 import { AtollError, invalidRequest } from '../errors.js';
+import type { Failover } from '../failover.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
-import { checkedOptions } from './guard.js';
+import { checkedOptions } from './check-arguments.js';
 import {
   checkedPurpose,
   encodeChange,
@@ -19,8 +20,9 @@ import {
   type WaitOptions,
 } from './changes.js';
 import { Entities, type EntityApi } from './entities.js';
-import { readOptionNames, waitForSession, type Read, type ReadOptions } from './reads.js';
+import { readOptionNames, type Read, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
+import { commitRuns } from './transactions/commit-runs.js';
 
 /** Which values are unique (`docs/guides/unique-values.md`). Do not change `prefix`, `secret` or `normalize` once there are claims. */
 export interface UniqueOptions<Type = string, Field = string, Claims = string> {
@@ -78,9 +80,9 @@ export class ValueTaken extends AtollError {
 }
 
 const secretLengthMin = 32;
-/** A transaction is planned again if a unique field that it writes, or a claim, has changed since it was read. */
-const plansMax = 5;
-const appliedStates: readonly WriteStatus['state'][] = ['applied', 'superseded', 'converged', 'erased'];
+
+/** The `partitionBy` of each type, by client. It never changes. */
+const partitionRules = new WeakMap<Failover, Map<string, PartitionRule>>();
 
 type OwnerChange = AnyChange & UniqueWriteOptions<EntitySchema>;
 
@@ -127,10 +129,10 @@ export class UniqueValues {
 
   private async write({ acks, maxWaitMillis, purpose, ...change }: OwnerChange): Promise<void> {
     const { context } = this;
-    const { type, id } = change;
+    const { type, id, note } = change;
     if (!id.startsWith(this.options.prefix))
       throw invalidRequest(`the id of a ${type} must begin with "${this.options.prefix}", got "${id}"`);
-    const condition = ['ifUnchanged', 'ifExists', 'inputs'].find((name) => name in change);
+    const condition = ['ifUnchanged', 'ifExists'].find((name) => name in change);
     if (condition) throw invalidRequest(`a write of unique values does not take ${condition}`);
     // A retried request can find other claims, so the id does not depend on them.
     const encoded = encodeChange({ ...change, ifExists: change.update !== undefined });
@@ -140,40 +142,37 @@ export class UniqueValues {
       checkedPurpose(purpose),
     );
     try {
-      await this.planAndSend(change, context.mutationId(step.name), { acks, maxWaitMillis });
+      await commitRuns(context, {
+        mutationId: context.mutationId(step.name),
+        partitionKey: partitionKey(await this.readPartitionRule(), id),
+        options: { acks, maxWaitMillis, note },
+        // The changes have conditions instead of reads, so other fields of the owner can change meanwhile.
+        run: async () => {
+          const plan = await this.plan(change, maxWaitMillis);
+          return plan instanceof AtollError
+            ? { reads: [], error: plan }
+            : { reads: [], changes: plan, result: '' };
+        },
+        isConflictAt: () => true,
+      });
     } catch (error) {
       step.failed(error);
       throw error;
     }
   }
 
-  private async planAndSend(
-    change: AnyChange,
-    mutationId: string,
-    { acks, maxWaitMillis }: Pick<AcksOptions, 'acks' | 'maxWaitMillis'>,
-  ): Promise<void> {
-    const { context } = this;
-    const { type, id, note } = change;
-    const throwUnlessDone = async (error: AtollError) => {
-      const session = await this.throwUnlessApplied(change, mutationId, error);
-      await this.awaitAcks(change, { session, acks, maxWaitMillis });
-    };
-    for (let plans = 0; plans < plansMax; plans += 1) {
-      const plan = await this.plan(change, maxWaitMillis);
-      if (plan instanceof AtollError) return throwUnlessDone(plan);
-      try {
-        await context.write(plan, { acks, maxWaitMillis }, (region, call) =>
-          region.transact(plan, { ...call, mutationId, note }),
-        );
-        return;
-      } catch (error) {
-        const code = error instanceof AtollError && error.code;
-        if (code === 'mutation_reused')
-          return throwUnlessDone(unavailable('an earlier attempt is not decided yet'));
-        if (code !== 'precondition_failed') throw error;
-      }
-    }
-    throw unavailable(`other requests keep changing ${type}/${id} or its claims`);
+  private async readPartitionRule(): Promise<PartitionRule> {
+    const { failover } = this.context;
+    const { type } = this.options;
+    const rules = partitionRules.get(failover) ?? new Map<string, PartitionRule>();
+    partitionRules.set(failover, rules);
+    if (!rules.has(type))
+      for (const { name, partitionBy } of await failover.call((region, signal) => region.types({ signal })))
+        if (partitionBy) rules.set(name, partitionBy);
+    const rule = rules.get(type);
+    if (rule) return rule;
+    const detail = `unique values need a strong type with partitionBy, which this client may read; ${type} is none`;
+    throw new AtollError('cross_partition', detail, { retryable: false });
   }
 
   /** The changes of the owner and its claims, each only for the state that was read; or why there are none. */
@@ -256,60 +255,8 @@ export class UniqueValues {
     const claimed = JSON.stringify([prefix, type, field, normalize(value, field)]);
     return prefix + createHmac('sha256', secret).update(claimed).digest('base64url');
   }
-
-  /** An earlier attempt of the request may have made the change. A region knows that when it has the owner as the leader has it. */
-  private async throwUnlessApplied(
-    { type, id }: AnyChange,
-    mutationId: string,
-    error: AtollError,
-  ): Promise<string | undefined> {
-    if (!this.context.canBeRetried) throw error;
-    try {
-      const { result } = await this.context.send(
-        type,
-        { isIndependent: true },
-        async (region, { signal }) => {
-          const { session } = await region.read({ type, id }, { consistency: 'strong', select: [], signal });
-          await waitForSession(region, { type, id }, { session, signal });
-          return { ...(await region.writeStatus(mutationId, { signal })), session };
-        },
-      );
-      if (appliedStates.includes(result.state)) return result.session ?? undefined;
-    } catch (thrown) {
-      if (!(thrown instanceof AtollError) || thrown.code !== 'write_not_found') throw thrown;
-    }
-    throw error;
-  }
-
-  /** The plan of an applied attempt is unknown, so no region can replay it and wait for its acks. The client asks each region. */
-  private async awaitAcks(
-    { type, id }: AnyChange,
-    { acks, session, maxWaitMillis }: AcksOptions,
-  ): Promise<void> {
-    // An applied write of a strong type has a majority.
-    if (acks !== '1' && acks !== 'all') return;
-    const { failover } = this.context;
-    const call = { session, maxWaitMillis, consistency: 'session' } as const;
-    const reads = await Promise.allSettled(
-      failover.names.map((onlyRegion) =>
-        failover.call((region, signal) => region.read({ type, id }, { ...call, select: [], signal }), {
-          onlyRegion,
-          isFinal: () => true,
-        }),
-      ),
-    );
-    const missing = failover.names.filter((_, index) => reads[index]?.status === 'rejected');
-    if (missing.length === 0 || (acks === '1' && reads.length - missing.length > 1)) return;
-    const detail = `the write is stored, but not confirmed by ${missing.join(', ')}; retry the request with the same idempotency key`;
-    throw new AtollError('acks_incomplete', detail, { retryable: true });
-  }
 }
 
 function ownerOf(claim: Read<EntitySchema>): string | undefined {
   return claim.value?.['owner'] as string | undefined;
-}
-
-function unavailable(reason: string): AtollError {
-  const detail = `${reason}; retry the request with the same idempotency key`;
-  return new AtollError('unavailable', detail, { retryable: true });
 }

@@ -13,6 +13,7 @@ import {
   groupSizeMax,
   metDotsMax,
   noteLengthMax,
+  resultShareLengthMax,
   traceLengthMax,
   userLengthMax,
   type Conflict,
@@ -80,6 +81,7 @@ export function encodeEvent(event: Event): string {
   if (observed) text += `,"observed":${vectorText(observed)}`;
   if (event.options) text += `,"options":${canonicalText(encodeOptions(event.options))}`;
   if (phase !== undefined) text += `,"phase":${phase}`;
+  if (event.resultShare !== undefined) text += `,"resultShare":${quoted(event.resultShare)}`;
   text += `,"schema":${event.schemaVersion},"time":[${time.wallMillis},${time.counter}]`;
   if (trace !== undefined) text += `,"trace":${quoted(trace)}`;
   if (event.user !== undefined) text += `,"user":${quoted(event.user)}`;
@@ -292,6 +294,7 @@ type OptionalParts = Pick<
   | 'epoch'
   | 'group'
   | 'phase'
+  | 'resultShare'
   | 'trace'
   | 'user'
 >;
@@ -366,6 +369,10 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
   if (json.phase !== undefined) {
     if (!isCount(json.phase) || json.phase === 0) return undefined;
     parts.phase = json.phase;
+  }
+  if (json.resultShare !== undefined) {
+    if (!isText(json.resultShare, resultShareLengthMax)) return undefined;
+    parts.resultShare = json.resultShare;
   }
   if (json.trace !== undefined) {
     if (!isText(json.trace, traceLengthMax)) return undefined;

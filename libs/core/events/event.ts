@@ -17,6 +17,12 @@ export function isUserId(text: string): boolean {
 /** Longest `Event.note`, in UTF-16 code units. */
 export const noteLengthMax = 500;
 
+/** Longest result of a transaction function, in bytes of UTF-8. */
+export const resultBytesMax = 2_048;
+
+/** Longest `Event.resultShare`: the result and 16 bytes of its key, as base64url. */
+export const resultShareLengthMax = Math.ceil(((resultBytesMax + 16) * 4) / 3);
+
 /** Operations of one event: applying it must take only milliseconds. */
 export const operationsMax = 1_000;
 
@@ -145,6 +151,11 @@ export interface Event extends Annotations {
   readonly user?: string;
   /** Why the client made the change, in its own words. */
   readonly note?: string;
+  /**
+   * A share of the result of the transaction function that made the event. Only a retry of that transaction
+   * gets the result, and it needs the shares of all events of the group.
+   */
+  readonly resultShare?: string;
   /** The change left every value as it was, in the region that created the event. Retries get the same answer from it. */
   readonly noop?: true;
   /** Makes a delete an erasure (PROTOCOL §17): the signature of its region over `erasureStatement`, as base64url. */

@@ -42,7 +42,12 @@ export function shardOfEntity(entity: EntityRef, { shards, types }: Layout): num
 
 export function shardByRule(entity: EntityRef, rule: PartitionRule | undefined, shards: number): number {
   if (!rule) return hashToShard(entity, shards);
-  return hashToShard({ type: '', id: partitionKey(rule, entity.id) }, shards);
+  return hashToShard(wholePartition(partitionKey(rule, entity.id)), shards);
+}
+
+/** Stands for all entities with a partition key, and has their shard. No entity has its type. */
+export function wholePartition(key: string): EntityRef {
+  return { type: '', id: key };
 }
 
 function mix(start: number, text: string): number {

@@ -58,3 +58,14 @@ export const pathOfExistence = '/ifMatch';
 export function pathOfCondition(name: keyof Conditions): string {
   return `/conditions/${name}`;
 }
+
+const pathOfReads = '/run/reads/';
+
+/** The path in the error `precondition_failed` if this read of a transaction function has changed. */
+export function pathOfRead(index: number): string {
+  return `${pathOfReads}${index}`;
+}
+
+export function isPathOfRead(path: string): boolean {
+  return path.startsWith(pathOfReads);
+}

@@ -31,6 +31,8 @@ export type CommandDecision =
       readonly hasUnread: boolean;
       readonly dependencies?: Dependencies;
     }
+  /** The run of a transaction function has written nothing, and its reads are still current. */
+  | { readonly kind: 'checked' }
   | RejectedDecision;
 
 /**
@@ -48,6 +50,11 @@ export function entityQuarantined({ type, id }: EntityRef): OperatingError {
 
 export function reject(code: ErrorCode, detail: string): RejectedDecision {
   return { kind: 'rejected', error: new OperatingError(code, detail) };
+}
+
+/** @param path the JSON pointer to the cause in the request */
+export function rejectAt(path: string, code: ErrorCode, detail: string): RejectedDecision {
+  return { kind: 'rejected', error: new OperatingError(code, detail, { fields: [{ path, code, detail }] }) };
 }
 
 /** Counts for metrics. They are reported after the commit. */

@@ -121,8 +121,8 @@ export class BatchStrongLog {
     return undefined;
   }
 
-  /** @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it can */
-  checkLeader(key: string, kind?: PreparedCommand['kind']): OperatingError | undefined {
+  /** @returns why this region cannot act as the leader now; `undefined` if it can */
+  checkServing(): OperatingError | undefined {
     const { committed, context } = this;
     // A vote in this batch ends the leadership, although `committed` does not show that yet. A draining leader is
     // handing the shard over to another region.
@@ -137,6 +137,14 @@ export class BatchStrongLog {
         'no_majority',
         'the leader of the shard has lost contact with a majority of its voters',
       );
+    return undefined;
+  }
+
+  /** @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it can */
+  checkLeader(key: string, kind?: PreparedCommand['kind']): OperatingError | undefined {
+    const { committed, context } = this;
+    const error = this.checkServing();
+    if (error) return error;
     if (committed.undecidedBytes + this.addedBytes > context.undecidedBytesMax / 2)
       return new OperatingError('overloaded', 'too many changes of the shard are not decided yet');
     // An erasure does not wait for quarantined events, because it is the way to get rid of them.
@@ -147,6 +155,19 @@ export class BatchStrongLog {
     if (row)
       return new OperatingError('not_caught_up', 'an earlier change of this entity is not decided yet');
     return undefined;
+  }
+
+  /**
+   * Whether an event of an earlier leader is decided, or may be, and has no mutation record yet. A new leader
+   * serves a moment before `applyDecided` creates these records.
+   */
+  get isMissingRecords(): boolean {
+    const { committed, context } = this;
+    for (const [key, { dot, last = dot, epoch }] of committed.undecided) {
+      if (dot.actor === context.ownActor || this.removed.has(key)) continue;
+      if (epoch === undefined || committed.statusIn(last, epoch) === 'decided') return true;
+    }
+    return false;
   }
 
   get state(): ConsensusState {

@@ -34,7 +34,13 @@ import type { Limits } from '../ports/limits.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
-import { entityQuarantined, reject, type CommandDecision, type RejectedDecision } from './batch-result.js';
+import {
+  entityQuarantined,
+  reject,
+  rejectAt,
+  type CommandDecision,
+  type RejectedDecision,
+} from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, requireInCatalog, type BatchContext } from './batch-context.js';
 import { checkSeen, checkUnchanged } from './check-conditions.js';
@@ -154,11 +160,13 @@ function checkAtomic(
   for (const [index, part] of parts.entries()) {
     const type = batch.context.types.get(part.entity.type);
     if (!type || batch.moves.modeOf(type).kind === 'strong') continue;
-    const [code, detail] = ['cross_partition', `${type.name} was moved to eventual`] as const;
-    const error = new OperatingError(code, detail, { fields: [{ path: `/changes/${index}`, code, detail }] });
-    return checkReady(batch, part, type, 'eventual') ?? { kind: 'rejected', error };
+    return checkReady(batch, part, type, 'eventual') ?? movedToEventual(type, `/changes/${index}`);
   }
   return undefined;
+}
+
+export function movedToEventual({ name }: EntityType, path: string): RejectedDecision {
+  return rejectAt(path, 'cross_partition', `${name} was moved to eventual`);
 }
 
 type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } | RejectedDecision;
@@ -270,7 +278,7 @@ function rejectionOf({ code, detail, path, properties = {} }: RejectedCommand): 
 }
 
 /** Returns a rejection if the batch cannot decide changes of the entity now. */
-function checkReady(
+export function checkReady(
   { strong, moves, unapplied, context, mutations }: CreationContext,
   part: PreparedCommand,
   type: EntityType,
@@ -332,6 +340,7 @@ function eventOf(command: PreparedCommand, decided: DecidedChange): Writable<Eve
   if (user !== undefined) event.user = user;
   if (note !== undefined) event.note = note;
   if (command.metadata) event.metadata = command.metadata;
+  if (command.resultShare !== undefined) event.resultShare = command.resultShare;
   if (command.needsAcks) event.acks = true;
   if (position.group) event.group = position.group;
   return event;
@@ -382,10 +391,8 @@ function checkVersion(
   if (ifMatch === 'absent' && exists)
     return reject('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
   if (ifMatch === 'exists' && !exists) {
-    const code = 'precondition_failed';
     const detail = `the entity does not exist ${where} (ifExists, or If-Match: *)`;
-    const fields = [{ path: pathOfExistence, code, detail }] as const;
-    return { kind: 'rejected', error: new OperatingError(code, detail, { fields }) };
+    return rejectAt(pathOfExistence, 'precondition_failed', detail);
   }
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => isUnchangedSince(state, version)))
     return reject('precondition_failed', `the entity has another version ${where} than If-Match names`);

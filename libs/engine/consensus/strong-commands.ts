@@ -11,6 +11,8 @@
  *
  * A new leader does neither before its first entry, the term start, is decided (PROTOCOL §8).
  */
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { isConfirmedByMajority } from '@atoll/core/consensus/promises.js';
@@ -25,9 +27,11 @@ import type { CommandDecider } from '../escrow/command-decider.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
+import { mapStorageErrors } from '../runtime/errors.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
 import type { CommittedEntities, KeyedValue } from '../shard/committed-entities.js';
+import { isCheck } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -265,6 +269,10 @@ export class StrongCommands {
     const epoch = state.strong.consensus.promised;
     const outcome = await decider.decide(state.shard, { ...command, isStrong: true }, deadlineMillis);
     if (command.isDryRun) return { ...outcome, epoch };
+    if (isCheck(command) && !outcome.replayed) {
+      await this.confirmEpoch(state, epoch, deadlineMillis);
+      return { ...outcome, epoch };
+    }
     const isAnswered = (): boolean => {
       this.checkOwned(state);
       const status = state.strong.statusOf(lastDot(outcome));
@@ -275,7 +283,51 @@ export class StrongCommands {
       return status === 'decided' || (status === 'undecided' && command.isAnsweredEarly === true);
     };
     if (!(await progress.until(isAnswered, deadlineMillis))) throw unknownOutcome();
-    return { ...outcome, epoch };
+    if (!command.run || !outcome.replayed) return { ...outcome, epoch };
+    // A later leader may have erased the result.
+    await this.confirmEpoch(state, epoch, deadlineMillis);
+    return { ...outcome, epoch, ...(await this.readResult(state, outcome.dot, deadlineMillis)) };
+  }
+
+  /**
+   * Confirms that this process has led the shard in the epoch until now. A new event proves that by its acks,
+   * but a decision without one may come from a deposed leader.
+   *
+   * @throws OperatingError not_leader, no_majority, deadline_exceeded, owner_moved
+   */
+  private async confirmEpoch(state: ShardState, epoch: Epoch, deadlineMillis: number): Promise<void> {
+    const confirmed = await this.checkLeadership(state, deadlineMillis, () => this.lateConfirmation(state));
+    this.checkOwned(state);
+    if (!sameEpoch(confirmed, epoch)) throw notLeader();
+  }
+
+  /**
+   * The result of a transaction function whose events are decided, and the dependencies of their entities.
+   * It has no shares if one of these entities was erased afterwards.
+   *
+   * @param dot that of the first event
+   */
+  private async readResult(
+    state: ShardState,
+    dot: Dot,
+    deadlineMillis: number,
+  ): Promise<Pick<DecidedCommand, 'resultShares' | 'dependencies'>> {
+    const { decider, entities } = this.parts;
+    const group = await decider.readEvents(state.shard, dot);
+    const events = group.filter((event) => event !== undefined);
+    const written = events.map(({ entity }) => entity);
+    await this.untilApplied(state, written, deadlineMillis);
+    const resultShares: string[] = [];
+    let dependencies = emptySession;
+    for (const event of events) {
+      const present = await mapStorageErrors(() => entities.stateOf(event.entity));
+      if (present.dependencies) dependencies = combineSessions(dependencies, present.dependencies);
+      if (event.resultShare && !isErased(event, present.erased?.by)) resultShares.push(event.resultShare);
+    }
+    return {
+      ...(resultShares.length === group.length && { resultShares }),
+      ...(dependencies.size > 0 && { dependencies }),
+    };
   }
 
   /**

@@ -59,7 +59,7 @@ export class CommandDecider {
     const committed = await workQueue.submit(shard, command, deadlineMillis);
     if (transfers.hasEscrow(command)) transfers.prefetch(shard, command);
     if (isComplete(committed)) return committed;
-    return { ...committed, ...(await mapStorageErrors(() => this.readOutcome(shard, committed.dot))) };
+    return { ...committed, ...(await this.readOutcome(shard, committed.dot)) };
   }
 
   /** Waits until a rejected command may succeed, for `leftMillis` at most. `undefined`: waiting does not help. */
@@ -107,21 +107,31 @@ export class CommandDecider {
     });
   }
 
+  /**
+   * The events of a stored command, which have consecutive numbers. An event that was compacted is `undefined`.
+   *
+   * @param dot that of its first event
+   * @throws OperatingError
+   */
+  readEvents(shard: number, dot: Dot): Promise<readonly (Event | undefined)[]> {
+    return mapStorageErrors(async () => {
+      const first = await this.events.find(shard, dot);
+      const others = Array.from({ length: (first?.group?.size ?? 1) - 1 }, (_, index) =>
+        this.events.find(shard, { ...dot, seq: dot.seq + index + 1 }),
+      );
+      return [first, ...(await Promise.all(others))];
+    });
+  }
+
   /** The outcome of a command that was stored before, from its events. */
   private async readOutcome(
     shard: number,
     dot: Dot,
   ): Promise<Pick<DecidedCommand, 'seen' | 'changed' | 'also'>> {
-    const first = await this.events.find(shard, dot);
+    const [first, ...others] = await this.readEvents(shard, dot);
     const { seen, changed } = outcomeAfter(first, dot);
-    // A command that changes several entities has a group of events with consecutive numbers.
-    if (!first?.group) return { seen, changed };
-    const others = Array.from({ length: first.group.size - 1 }, (_, index) => ({
-      ...dot,
-      seq: dot.seq + index + 1,
-    }));
-    const events = await Promise.all(others.map((other) => this.events.find(shard, other)));
-    return { seen, changed, also: others.map((other, index) => outcomeAfter(events[index], other)) };
+    const also = others.map((event, index) => outcomeAfter(event, { ...dot, seq: dot.seq + index + 1 }));
+    return also.length === 0 ? { seen, changed } : { seen, changed, also };
   }
 }
 

@@ -621,8 +621,9 @@ function subjectsOf(item: Work): readonly Subject[] {
     const { command } = item;
     // An id that was created for this attempt has no record.
     const mutationId = command.isFirstTry ? undefined : command.mutationId;
-    if (!command.also) return [{ key: command.key, entity: command.entity, mutationId }];
-    return partsOf(command).map(({ key, entity }) => ({ key, entity, mutationId }));
+    if (!command.also && !command.run) return [{ key: command.key, entity: command.entity, mutationId }];
+    const named = [...partsOf(command), ...(command.run?.reads ?? [])];
+    return named.map(({ entity }) => ({ key: entityKey(entity), entity, mutationId }));
   }
   if (item.kind === 'replay') return [{ key: entityKey(item.entity), entity: item.entity }];
   return eventsOf(item).map(({ event }) => subjectOf(event));

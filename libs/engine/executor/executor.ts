@@ -20,7 +20,7 @@
  */
 import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
-import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event, type StoredEvent } from '@atoll/core/events/event.js';
@@ -550,8 +550,12 @@ function isRejection(error: unknown): error is CommitRejected | OperatingError {
   return error instanceof CommitRejected || error instanceof OperatingError;
 }
 
+/** The outcome of a check. No event has its dot. */
+const nothingStored = { dot: { actor: '-', seq: 0 }, seen: emptyVector, changed: false, replayed: false };
+
 function answer(work: CommandWork, decision: CommandDecision): void {
   if (decision.kind === 'rejected') return work.reject(decision.error);
+  if (decision.kind === 'checked') return work.resolve(nothingStored);
   const { dependencies } = decision;
   const kept = { ...(dependencies && { dependencies }), ...(decision.hasUnread && { hasUnread: true }) };
   if (decision.kind === 'replayed')

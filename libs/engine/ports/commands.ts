@@ -5,6 +5,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Annotations } from '@atoll/core/events/annotations.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
+import { wholePartition } from '@atoll/core/events/sharding.js';
 import type { Acks } from '@atoll/core/sessions/acks.js';
 import type { Conditions } from '@atoll/core/sessions/conditions.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
@@ -37,6 +38,15 @@ export interface CommandPart extends Annotations {
   readonly conditions?: Conditions;
   /** True if the change writes stored data again, so required fields are not checked. */
   readonly isRestoring?: boolean;
+  /** Becomes `Event.resultShare`. Each part of a command with `run` has one. */
+  readonly resultShare?: string;
+}
+
+/** One run of a client's transaction function (PROTOCOL §8). */
+export interface TransactionRun {
+  readonly partitionKey: string;
+  /** The entities that the run has read, also absent ones. Each must still have exactly this version. */
+  readonly reads: readonly { readonly entity: EntityRef; readonly version: VersionVector }[];
 }
 
 /** An atomic change of one entity, or of several strong entities with the same partition key. */
@@ -48,6 +58,11 @@ export interface Command extends CommandPart {
    * `changed` of the outcome has a meaning.
    */
   readonly isDryRun?: boolean;
+  /**
+   * The command ends a run of a transaction function. Each run can make other changes, so a retry is
+   * recognised by its caller and its mutation id alone. See also `checkOf`.
+   */
+  readonly run?: TransactionRun;
   /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
   readonly mutationId?: string;
   /** Session token as the client sent it. */
@@ -68,6 +83,18 @@ export interface Command extends CommandPart {
   readonly user?: string;
   /** The reason why the client makes the change; its events carry it. */
   readonly note?: string;
+}
+
+/**
+ * The command for a run that has written nothing. It finds an earlier attempt, or else checks the reads. It
+ * stores nothing, so only `replayed` of its outcome has a meaning, unless that is true.
+ */
+export function checkOf(run: TransactionRun): Command {
+  return { entity: wholePartition(run.partitionKey), kind: 'update', operations: [], run };
+}
+
+export function isCheck({ run, entity }: Pick<Command, 'run' | 'entity'>): boolean {
+  return run !== undefined && entity.type === wholePartition(run.partitionKey).type;
 }
 
 export interface CallOptions {
@@ -109,6 +136,8 @@ export interface WriteOutcome extends PartOutcome {
   readonly session: string;
   /** True if the command had been executed before; the result is that of the first execution. */
   readonly replayed: boolean;
+  /** For a replayed command with `run`, the shares of the first result. Absent after an erasure. */
+  readonly resultShares?: readonly string[];
   /**
    * Regions other than the origin that are known to store the write durably. Complete only up to the number
    * that `acks` asked for.

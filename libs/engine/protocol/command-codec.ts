@@ -30,6 +30,7 @@ import {
   groupSizeMax,
   noteLengthMax,
   operationsMax,
+  resultShareLengthMax,
   traceLengthMax,
   userLengthMax,
 } from '@atoll/core/events/event.js';
@@ -83,6 +84,8 @@ const precondition = custom<Precondition>('a precondition', {
   read: (json) => (json === 'exists' || json === 'absent' ? json : versions.decode(json)),
 });
 
+const resultShare = text(resultShareLengthMax);
+
 /** The change of one entity. An atomic change of several entities has one part for each. */
 const part = {
   entity: object(entityFields),
@@ -94,6 +97,7 @@ const part = {
   domainEvent: optional(object({ name: text(typeNameLengthMax), data: anyJson(jsonDepthMax) })),
   metadata: optional(metadataCodec),
   conditions: optional(conditionsCodec),
+  resultShare: optional(resultShare),
 };
 const sentPart = object(part);
 
@@ -103,8 +107,16 @@ export const dependencies = custom('cursors by shard', {
   read: (json) => decodeSession(json, shardsMax),
 });
 
+const transactionRun = object({
+  partitionKey: text(entityIdLengthMax),
+  reads: list(object({ entity: object(entityFields), version: vector }), groupSizeMax),
+});
+
 const sentCommand = object({
   ...part,
+  // The type is empty in the check of a run.
+  entity: object({ ...entityFields, type: text(typeNameLengthMax) }),
+  run: optional(transactionRun),
   also: optional(list(sentPart, groupSizeMax - 1)),
   mutationId: text(mutationIdLengthMax, 1),
   digest: text(digestLengthMax),
@@ -136,7 +148,7 @@ export const preparedCommand = mapped(sentCommand, {
  */
 function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
   const { entity, kind, operations, observed, ifMatch, isRestoring, domainEvent, metadata, ...rest } = sent;
-  const { conditions, also, bytes, ...shared } = rest;
+  const { conditions, resultShare, run, also, bytes, ...shared } = rest;
   // Completes one part with the fields that are sent once for all parts, such as the mutation id.
   const prepare = (one: TypeOf<typeof sentPart>): PreparedCommand => ({
     ...shared,
@@ -154,6 +166,8 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
     ...(domainEvent && { domainEvent }),
     ...(metadata && { metadata }),
     ...(conditions && { conditions }),
+    ...(resultShare !== undefined && { resultShare }),
+    ...(run && { run }),
     bytes,
     ...(also && { also: also.map(prepare) }),
   };
@@ -175,6 +189,8 @@ export const decidedCommand = object({
   epoch: optional(epoch),
   /** The dependencies of a causal command. Other commands have none. */
   dependencies: optional(dependencies),
+  /** This field has the same meaning as in `WriteOutcome`. */
+  resultShares: optional(list(resultShare, groupSizeMax)),
 });
 
 export type DecidedCommand = TypeOf<typeof decidedCommand>;

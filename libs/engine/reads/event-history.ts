@@ -335,6 +335,7 @@ function withoutValues({ erased }: EntityState, event: Event): Event {
     user: _user,
     domainEvent: _named,
     metadata: _metadata,
+    resultShare: _share,
     met: _met,
     metOmitted: _omitted,
     ...rest

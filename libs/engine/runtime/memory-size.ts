@@ -109,7 +109,9 @@ export function memoryOfEvent(event: Event): number {
     bytes += changeBytes + fieldKey.length + memoryOf(change) + memoryOf(carried);
   bytes += memoryOf(options) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
   bytes += memoryOf(event.domainEvent) + memoryOf(event.metadata) + memoryOf(event.carried);
-  return bytes + memoryOf(event.trace) + memoryOf(event.note) + memoryOf(event.user);
+  return (
+    bytes + memoryOf(event.trace) + memoryOf(event.note) + memoryOf(event.user) + memoryOf(event.resultShare)
+  );
 }
 
 export function memoryOfEvents(events: readonly Event[]): number {

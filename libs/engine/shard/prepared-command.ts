@@ -79,7 +79,8 @@ export function prepareCommand(
   const digest = digestOfText(canonical, hashing);
   const shared: SharedValues = { command, preparation, digest };
   const prepared = prepare(command, shared, memoryOfCommand(command, preparation));
-  const { also, session } = command;
+  const { also, session, run } = command;
+  if (run) prepared.run = run;
   if (session !== undefined) prepared.session = session;
   // The further parts count 0 bytes, because the first part has the size of the whole command.
   if (also && also.length > 0) prepared.also = also.map((part) => prepare(part, shared, 0));
@@ -90,10 +91,11 @@ export function prepareCommand(
 const partBytes = 850;
 
 function memoryOfCommand(command: Command, { dependencies }: CommandPreparation): number {
-  let bytes = memoryOf(dependencies) + memoryOf(command.note);
+  let bytes = memoryOf(dependencies) + memoryOf(command.note) + memoryOf(command.run);
   for (const part of [command, ...(command.also ?? [])]) {
     const { entity, operations, observed, ifMatch, conditions, domainEvent, metadata } = part;
     bytes += partBytes + 2 * memoryOf(entity.id) + memoryOf(operations) + memoryOf(conditions);
+    bytes += memoryOf(part.resultShare);
     bytes += memoryOf(observed) + memoryOf(ifMatch) + memoryOf(domainEvent) + memoryOf(metadata);
   }
   return bytes;
@@ -117,6 +119,7 @@ function prepare(
     isRestoring,
     domainEvent,
     metadata,
+    resultShare,
   }: CommandPart,
   { command, preparation, digest }: SharedValues,
   bytes: number,
@@ -140,6 +143,7 @@ function prepare(
   if (command.isDryRun) prepared.isDryRun = true;
   if (domainEvent) prepared.domainEvent = domainEvent;
   if (metadata) prepared.metadata = metadata;
+  if (resultShare !== undefined) prepared.resultShare = resultShare;
   if (preparation.acks) prepared.acks = preparation.acks;
   if (preparation.dependencies) prepared.dependencies = preparation.dependencies;
   if (conditions) prepared.conditions = conditions;
@@ -156,7 +160,9 @@ function prepare(
  * the encoding of events, because it is on the hot path.
  */
 function canonicalCommand(command: Command): string {
-  const { also, entity } = command;
+  const { also, entity, run } = command;
+  // Each run of a transaction function can make other changes.
+  if (run) return `{"run":"${escaped(run.partitionKey)}"}`;
   const others = also?.map((part) => `{${canonicalPart(part)},"type":"${escaped(part.entity.type)}"}`);
   return (
     `{${others ? `"also":[${others.join(',')}],` : ''}${canonicalPart(command)},` +

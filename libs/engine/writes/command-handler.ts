@@ -23,7 +23,13 @@ import { isComplete } from '../escrow/command-decider.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import { AcksIncomplete, type Command, type WriteOptions, type WriteOutcome } from '../ports/commands.js';
+import {
+  AcksIncomplete,
+  isCheck,
+  type Command,
+  type WriteOptions,
+  type WriteOutcome,
+} from '../ports/commands.js';
 import { lastDot, type DecidedCommand } from '../protocol/command-codec.js';
 import type { Sessions } from '../reads/sessions.js';
 import type { AckTracker } from '../replication/acks.js';
@@ -105,7 +111,8 @@ export class CommandHandler {
           await this.parts.router.waitForMajority(write.shard, write.prepared, write);
           await this.waitForSession(write);
           const decided = await this.parts.router.decide(write.shard, write.prepared, write);
-          const confirmed = command.isDryRun ? [] : await this.waitForAcks(write, decided);
+          const hasEvents = decided.replayed || !storesNothing(command);
+          const confirmed = hasEvents ? await this.waitForAcks(write, decided) : [];
           return this.outcomeOf(write, decided, confirmed);
         };
         if (this.isSimple(write)) this.decideInNextBatch(write, answer, complete);
@@ -152,7 +159,8 @@ export class CommandHandler {
     const { cursors, transfers, ownedShards } = this.parts;
     const type = types.get(command.entity.type);
     const state = ownedShards.stateOf(shard);
-    if (!type || !state || command.also || command.consistency === 'causal' || acksNeeded > 0) return false;
+    if (!type || !state || command.also || command.run) return false;
+    if (command.consistency === 'causal' || acksNeeded > 0) return false;
     // A write of a bounded counter may have to wait for units (escrow) from another region.
     if (transfers.hasEscrow(command) || !cursors.hasStored(session)) return false;
     return modeOf(state.strong.moves, type).kind === 'eventual';
@@ -223,7 +231,7 @@ export class CommandHandler {
     decided: DecidedCommand,
     confirmed: readonly string[],
   ): WriteOutcome {
-    const { dot, seen, changed, replayed, hasUnread, dependencies, also, epoch } = decided;
+    const { dot, seen, changed, replayed, hasUnread, dependencies, also, epoch, resultShares } = decided;
     const allSeen = also ? also.reduce((combined, part) => union(combined, part.seen), seen) : seen;
     const own = withCursors(session, shard, allSeen);
     const after = dependencies ? combineSessions(own, dependencies) : own;
@@ -239,6 +247,7 @@ export class CommandHandler {
       hasUnread,
       also,
       epoch,
+      resultShares,
     };
     return new WriteResult(known, this.parts.sessions);
   }
@@ -247,6 +256,10 @@ export class CommandHandler {
     const { log, types } = this.context;
     return shardOfEntity(entity, { shards: log.identity.shards, types });
   }
+}
+
+function storesNothing(command: Command): boolean {
+  return command.isDryRun === true || isCheck(command);
 }
 
 /** Answers one command, and counts it: while it is under way, and by its outcome. */
@@ -280,7 +293,7 @@ class Answer {
 
   succeed(outcome: WriteOutcome): void {
     this.admission.endCommand(this.command.caller ?? '', undefined, this.heldBytes);
-    if (this.command.isDryRun) return this.resolve(outcome);
+    if (storesNothing(this.command)) return this.resolve(outcome);
     this.count(outcome.replayed ? 'replayed' : 'executed', '');
     const { clock, telemetry } = this.context;
     telemetry.observe('command_millis', clock.monotonicMillis() - this.beganMillis, {
@@ -292,7 +305,7 @@ class Answer {
   fail(cause: unknown): void {
     const error = toClientError(cause);
     this.admission.endCommand(this.command.caller ?? '', error, this.heldBytes);
-    if (!this.command.isDryRun)
+    if (!storesNothing(this.command))
       this.count('failed', error instanceof OperatingError ? error.code : 'internal');
     this.reject(error);
   }

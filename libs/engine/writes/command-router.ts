@@ -230,6 +230,8 @@ export class CommandRouter {
     const { ownedShards } = this.parts;
     const state = ownedShards.stateOf(shard);
     if (!state) throw new OperatingError('owner_moved', 'this process does not own the shard');
+    // Only the leader knows whether a transaction function has an earlier attempt, whatever it writes now.
+    if (command.run) return 'strong';
     const isStrong = partsOf(command).every(({ entity }) => {
       const type = types.get(entity.type);
       return type !== undefined && modeOf(state.strong.moves, type).kind === 'strong';

@@ -18,7 +18,7 @@ export interface RequiredAcks {
  */
 export function requiredAcks(
   acks: Acks | undefined,
-  { entity, also = [] }: Pick<Command, 'entity' | 'also'>,
+  { entity, also = [], run }: Pick<Command, 'entity' | 'also' | 'run'>,
   {
     types,
     regions,
@@ -28,9 +28,11 @@ export function requiredAcks(
   if (isStrong) {
     // Each type can reject the request. All types that accept it give the same result.
     const [first] = [entity, ...also.map((part) => part.entity)].map(({ type }) => {
-      const required = strongAcks(acks, types.get(type)?.acks, regions);
+      // A new leader can discard an early answer, and the retry of a function could then have another result.
+      const required = strongAcks(acks, run ? 'majority' : types.get(type)?.acks, regions);
       if (required) return required;
-      const detail = `${type} is strong: a write of it cannot ask for acks '${acks}', which is less than a majority`;
+      const subject = run ? 'a transaction function' : `${type} is strong: a write of it`;
+      const detail = `${subject} cannot ask for acks '${acks}', which is less than a majority`;
       throw new OperatingError('acks_not_available', detail);
     });
     if (first) return first;

@@ -1,14 +1,15 @@
 import { isMembership } from '@atoll/core/consensus/records.js';
 import { internalOperations } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { hasStrongType, type EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
 import { entityIdLengthMax, isEntityRef } from '@atoll/core/events/event-codec.js';
 import { entityKey, groupSizeMax, type EntityRef } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
 import { partitionKey, shardOfEntity } from '@atoll/core/events/sharding.js';
+import { pathOfRead } from '@atoll/core/sessions/conditions.js';
 import type { Clock } from '../ports/clock.js';
-import type { Command, CommandPart } from '../ports/commands.js';
+import { isCheck, type Command, type CommandPart, type TransactionRun } from '../ports/commands.js';
 import type { Timing } from '../ports/limits.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 
@@ -78,7 +79,27 @@ function validateParts(command: Command, { types }: CommandRules): void {
         'too_large',
         `an entity id has at most ${entityIdLengthMax} UTF-16 code units`,
       );
+  if (command.run) checkRun(command.run, isCheck(command) ? [] : parts, types);
   if (command.also && isAtomic) checkAtomicChange(parts, types);
+}
+
+/** One leader must decide all entities that a run of a transaction function has read or written. */
+function checkRun(run: TransactionRun, written: readonly CommandPart[], types: EntityTypes): void {
+  // Without a strong type, no leader is elected.
+  if (!hasStrongType(types))
+    throw new OperatingError('cross_partition', 'a transaction needs strong types, but the schema has none');
+  const named = [
+    ...written.map(({ entity }, index) => ({ entity, path: `/changes/${index}` })),
+    ...run.reads.map(({ entity }, index) => ({ entity, path: pathOfRead(index) })),
+  ];
+  if (new Set(named.map(({ entity }) => entityKey(entity))).size > groupSizeMax)
+    throw new OperatingError('too_large', `a transaction reads and writes at most ${groupSizeMax} entities`);
+  for (const { entity, path } of named) {
+    const key = partitionKeyOf(entity, types, path);
+    if (key === run.partitionKey) continue;
+    const detail = `the transaction has the partition key "${run.partitionKey}", but ${entityKey(entity)} has "${key}"`;
+    throw rejection('cross_partition', path, detail);
+  }
 }
 
 /**

@@ -5,10 +5,11 @@ import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { PartOutcome, WriteOutcome } from '../ports/commands.js';
 import type { Sessions } from '../reads/sessions.js';
 
-type WriteFields = Omit<WriteOutcome, 'session' | 'hasUnread' | 'also' | 'epoch'> & {
+type WriteFields = Omit<WriteOutcome, 'session' | 'hasUnread' | 'also' | 'epoch' | 'resultShares'> & {
   readonly hasUnread: WriteOutcome['hasUnread'] | undefined;
   readonly also: WriteOutcome['also'] | undefined;
   readonly epoch: WriteOutcome['epoch'] | undefined;
+  readonly resultShares: WriteOutcome['resultShares'] | undefined;
 };
 
 /** The outcome of a command. Its session token is signed on first use, because the writes of one request share one token. */
@@ -24,6 +25,7 @@ export class WriteResult implements WriteOutcome {
   readonly hasUnread?: boolean;
   readonly also?: readonly PartOutcome[];
   readonly epoch?: Epoch;
+  readonly resultShares?: readonly string[];
   private issued: string | undefined;
 
   constructor(
@@ -39,6 +41,7 @@ export class WriteResult implements WriteOutcome {
       hasUnread,
       also,
       epoch,
+      resultShares,
     }: WriteFields,
     private readonly sessions: Sessions,
   ) {
@@ -53,6 +56,7 @@ export class WriteResult implements WriteOutcome {
     if (hasUnread !== undefined) this.hasUnread = hasUnread;
     if (also) this.also = also;
     if (epoch) this.epoch = epoch;
+    if (resultShares) this.resultShares = resultShares;
   }
 
   get session(): string {

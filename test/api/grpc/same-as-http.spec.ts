@@ -195,7 +195,14 @@ const requests: Partial<Record<OperationName, () => ApiRequest[] | Promise<ApiRe
   },
   Transact: () => {
     const changes = ['a', 'b'].map((id) => ({ ...account(id), ...view }));
-    return [{ body: { changes, note: 'both' }, headers: once('transact') }];
+    const absent = { ...account('absent'), version: '-' };
+    const run = { partitionKey: absent.id.split(':')[0], reads: [absent], result: '"first"' };
+    return [
+      { body: { changes, note: 'both' }, headers: once('transact') },
+      { body: { changes: [], run }, headers: once('function') },
+      { body: { changes, run }, headers: once('function') },
+      { body: { changes: [], run }, headers: once('function') },
+    ];
   },
   FollowChanges: () => [
     { query: { ...cart('open'), after: 'beginning' } },

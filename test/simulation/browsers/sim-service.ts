@@ -118,7 +118,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
   };
 
   readonly transact: RegionClient['transact'] = (changes, options) =>
-    this.execute('Transact', { body: { changes } }, options);
+    this.execute('Transact', { body: { changes, run: options.run } }, options);
 
   readonly writeStatus: RegionClient['writeStatus'] = (mutationId, options) =>
     this.execute('GetWrite', { path: { mutationId } }, options);

@@ -293,6 +293,13 @@ const fieldsByType: Readonly<
     partitionBy: { idBefore: ':' },
     fields: { owner: { policy: lastWriterWins() } },
   },
+  /** Only `TransactionFunctions` writes it. */
+  shift: {
+    onDelete: 'update-wins',
+    consistency: 'strong',
+    partitionBy: { idBefore: ':' },
+    fields: { holder: { policy: lastWriterWins() } },
+  },
   /** These three are in later releases only. */
   late: {
     onDelete: 'update-wins',

@@ -23,6 +23,7 @@ import { withChunksOf } from '../../properties/with-chunks-of.js';
 import { Browsers } from '../browsers/browsers.js';
 import { TopicConsumers } from '../checks/topic-consumers.js';
 import { checkUniqueValues, raceForAddresses } from '../services/sign-ups.js';
+import { TransactionFunctions } from '../services/transaction-functions.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
 import { repairWrongTotals, verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
 import { readThroughApi } from './api-reader.js';
@@ -102,7 +103,10 @@ async function simulateSwarm(swarm: Swarm, random: SeededRandom): Promise<Simula
   const consumers = swarm.has('publishing')
     ? new TopicConsumers(world, swarm, random.branch('consumers'))
     : undefined;
-  const run = { world, swarm, consumers, operator, history, browsers, copies, races, random };
+  const transactions = swarm.has('transactions')
+    ? new TransactionFunctions(world, random.branch('transactions'))
+    : undefined;
+  const run = { world, swarm, consumers, operator, history, browsers, copies, races, transactions, random };
   const follower = swarm.has('feeds')
     ? new FeedFollower(world, random.branch('feed'), history.announced)
     : undefined;
@@ -187,6 +191,7 @@ interface Run {
   readonly copies: readonly FollowedCopy[];
   readonly consumers: TopicConsumers | undefined;
   readonly races: Races | undefined;
+  readonly transactions: TransactionFunctions | undefined;
   readonly random: SeededRandom;
 }
 
@@ -205,6 +210,7 @@ async function causeTrouble({
   browsers,
   copies,
   races,
+  transactions,
   consumers,
   random,
 }: Run): Promise<void> {
@@ -232,6 +238,7 @@ async function causeTrouble({
         addresses: 5,
         spanMillis: swarm.spanMillis,
       }),
+    transactions?.run({ requests: 30, spanMillis: swarm.spanMillis }),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
     swarm.has('clone') && runClone(world, random.branch('clone'), untilMillis),
     swarm.has('repair') && verifyMeanwhile(world, random.branch('verifications'), untilMillis),
@@ -392,6 +399,7 @@ async function checkEnd(run: Run): Promise<void> {
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   world.databases.forEach(checkUniqueValues);
+  run.transactions?.checkEnd(databases[0]!);
   if (!swarm.has('moves')) checks.checkLinearizable();
   if (swarm.has('feeds')) {
     checks.checkAnnounced();

@@ -31,6 +31,8 @@ const featureShares = {
   groups: 0.4,
   // Users race for unique values.
   signUps: 0.15,
+  // Requests run transaction functions, and are retried.
+  transactions: 0.3,
   escrow: 0.7,
   // Two bounded counters in one entity.
   tickets: 0.4,

@@ -5,7 +5,7 @@ import type { EntityFilter } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../../errors.js';
 import type { CallOptions } from '../../api-call.js';
 import type { RegionClient } from '../../region-client.js';
-import { checkedOptions } from '../guard.js';
+import { checkedOptions } from '../check-arguments.js';
 import { asSent, asTime, keysInAnyShape } from './may-match.js';
 import { MergedPages, partsOf, scanBudget, type Send } from './merged-pages.js';
 import {

@@ -2,7 +2,7 @@ import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
-import { checkedOptions } from '../guard.js';
+import { checkedOptions } from '../check-arguments.js';
 import { attemptWork, checkSteps, type UnitSteps } from './attempt-work.js';
 import {
   checkKeyAge,

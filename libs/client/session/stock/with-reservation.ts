@@ -3,7 +3,7 @@ import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError, OutcomeUnknown } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
-import { checkedOptions } from '../guard.js';
+import { checkedOptions } from '../check-arguments.js';
 import { asRetryable, attemptWork, checkSteps, type UnitSteps } from './attempt-work.js';
 import {
   checkKeyAge,

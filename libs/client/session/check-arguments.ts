@@ -1,30 +1,5 @@
-import type { EntityRef } from '@atoll/api/types.js';
-import { AtollError, invalidRequest } from '../errors.js';
+import { invalidRequest } from '../errors.js';
 import { isPlainObject, propertiesOf } from './operations-of.js';
-
-declare const readAtLevelStrong: unique symbol;
-
-/** A read at level `strong`, of any type. */
-export interface StrongInput extends EntityRef {
-  readonly version: string;
-  readonly [readAtLevelStrong]: true;
-}
-
-export interface Inputs {
-  /**
-   * The reads that the change was computed from. Each must have been made at level `strong`, or the change fails with
-   * `unvalidated_input` before it is sent. A read of the changed entity also acts as `ifUnchanged`. If you have only a
-   * weaker read of that entity, pass it as `ifUnchanged` instead.
-   */
-  readonly inputs: readonly StrongInput[];
-}
-
-/** A mark in the object itself could be copied or forged. */
-const strongReads = new WeakSet<object>();
-
-export function markAsStrong(read: object): void {
-  strongReads.add(read);
-}
 
 /** `*` is a condition too, but it holds for each version. */
 function isRead(read: unknown): boolean {
@@ -36,7 +11,6 @@ const conditionArguments = [
   ['ifUnchanged', 'a read with its version', isRead],
   ['basedOn', 'a read with its version', isRead],
   ['ifExists', 'true or false', (given: unknown) => typeof given === 'boolean'],
-  ['inputs', 'an array of reads', (given: unknown) => Array.isArray(given) && given.every(isRead)],
 ] as const;
 
 /**
@@ -76,31 +50,4 @@ export function checkedOptions<T extends object>(given: T, known?: readonly stri
 export function checkText(name: string, given: unknown): void {
   if ((typeof given === 'string' && given !== '') || Number.isInteger(given)) return;
   throw invalidRequest(`${name}: expected a non-empty string, got ${JSON.stringify(given)}`);
-}
-
-/**
- * The version that the changed entity must have; `undefined` if any will do.
- *
- * @param ifUnchanged the version that the caller requires
- * @throws AtollError `unvalidated_input` if an input is not a strong read, or if two versions are required
- */
-export function requiredVersion(
-  { type, id }: EntityRef,
-  inputs: readonly StrongInput[],
-  ifUnchanged: string | undefined,
-): string | undefined {
-  let version = ifUnchanged;
-  for (const input of inputs) {
-    const name = `${input.type}/${input.id}`;
-    if (!strongReads.has(input)) throw unvalidated(`the input ${name} was not read at level strong`);
-    if (input.type !== type || input.id !== id) continue;
-    if (version !== undefined && version !== input.version)
-      throw unvalidated(`${name} was read at two versions; only one of them can be current`);
-    version = input.version;
-  }
-  return version;
-}
-
-function unvalidated(message: string): AtollError {
-  return new AtollError('unvalidated_input', message, { retryable: false });
 }

@@ -1,0 +1,98 @@
+/**
+ * Runs a transaction until one of its runs takes effect (PROTOCOL §8).
+ *
+ * ```
+ *    ┌────────────────────────── a read has changed ◄──┐
+ *    ▼                                                 │
+ *   run ──► it has changes ──────────────► commit ─────┼──► an earlier attempt is stored: its result
+ *    └────► it has none, or has failed ──► check ──────┴──► otherwise: the outcome of this run
+ * ```
+ *
+ * All runs, and all attempts of a request, have one mutation id. The leader looks that id up before it checks
+ * anything else. So no outcome of a run reaches the caller unless the leader has found no earlier attempt.
+ */
+import type { TransactionResult, TransactionRun } from '@atoll/api/types.js';
+import { isPathOfRead } from '@atoll/core/sessions/conditions.js';
+import { sleep } from '../../clock.js';
+import { AtollError, RequestRejected } from '../../errors.js';
+import { backoffMillis } from '../../retry.js';
+import type { EncodedChange } from '../changes.js';
+import type { SendOptions, SessionContext } from '../session-context.js';
+
+/** What one run has read, and what it has decided. `result` is a text that the regions only store. */
+export type Run = { readonly reads: TransactionRun['reads'] } & (
+  { readonly changes: readonly EncodedChange[]; readonly result: string } | { readonly error: unknown }
+);
+
+interface Runs {
+  readonly partitionKey: string;
+  readonly mutationId: string;
+  readonly options: SendOptions & { readonly note?: string | undefined };
+  /** If it throws, the transaction ends without a check. */
+  readonly run: () => Promise<Run>;
+  /** Whether a new run can succeed after `precondition_failed` at this path. Default: only for a read. */
+  readonly isConflictAt?: (path: string) => boolean;
+}
+
+/**
+ * @returns the result of the run that took effect. `undefined` if an erasure has removed it
+ * @throws the error of the last run; AtollError `unavailable` if the runs conflict until the deadline
+ */
+export async function commitRuns(context: SessionContext, runs: Runs): Promise<string | undefined> {
+  const { clock, timeoutMillis } = context.failover;
+  const deadlineMillis = clock.monotonicMillis() + timeoutMillis;
+  for (let count = 1; ; count += 1) {
+    const run = await runs.run();
+    const response = await sendRun(context, runs, run);
+    if (!(response instanceof AtollError)) {
+      if (response?.replayed) return response.result;
+      if ('error' in run) throw run.error;
+      return run.result;
+    }
+    if (clock.monotonicMillis() > deadlineMillis) {
+      const detail = `other requests keep changing what the transaction reads; it has run ${count} times. Retry the request with the same idempotency key`;
+      throw new AtollError('unavailable', detail, { retryable: true, cause: response });
+    }
+    await sleep(clock, backoffMillis(count, undefined, clock.fraction()));
+  }
+}
+
+/**
+ * @returns the error if the run has a conflict; `undefined` if there was nothing to ask the leader
+ * @throws AtollError any other error
+ */
+async function sendRun(
+  context: SessionContext,
+  { partitionKey, mutationId, options: { note, ...options }, isConflictAt = isPathOfRead }: Runs,
+  run: Run,
+): Promise<TransactionResult | AtollError | undefined> {
+  const send = (changes: readonly EncodedChange[], sent: Omit<TransactionRun, 'partitionKey'>) =>
+    context.write(changes, { ...options, isIndependent: changes.length === 0 }, (region, call) =>
+      region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
+    );
+  const { reads } = run;
+  const { changes = [], result = '' } = 'error' in run ? {} : run;
+  const isEmpty = changes.length + reads.length === 0;
+  if (isEmpty && !context.canBeRetried) return undefined;
+  try {
+    return await send(changes, { reads, result });
+  } catch (error) {
+    if (!(error instanceof AtollError)) throw error;
+    if (isConflict(error, isConflictAt)) return error;
+    if (error.retryable || isEmpty || !context.canBeRetried) throw error;
+    // A region rejects an invalid request before the leader can look for an earlier attempt.
+    const found = await send([], { reads: [], result: '' });
+    if (found.replayed) return found;
+    throw error;
+  }
+}
+
+/**
+ * An attempt without a response turns a later rejection into the `cause` of an unknown outcome. A conflict
+ * still calls for a new run: that attempt has the same reads, and the new run has the same mutation id.
+ */
+function isConflict(error: AtollError, isConflictAt: (path: string) => boolean): boolean {
+  const rejection = error.cause instanceof RequestRejected ? error.cause : error;
+  if (!(rejection instanceof RequestRejected) || rejection.code !== 'precondition_failed') return false;
+  return isConflictAt(rejection.problem.errors[0]?.path ?? '');
+}

@@ -1,0 +1,156 @@
+import { exactJson } from '@atoll/core/encoding/exact-json.js';
+import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
+import { messageOf } from '@atoll/core/errors.js';
+import { entityKey, groupSizeMax, type EntityRef } from '@atoll/core/events/event.js';
+import { AtollError, invalidRequest } from '../../errors.js';
+import { uuidOf } from '../../request-ids.js';
+import { encodeChange, type AnyChange, type EncodedChange } from '../changes.js';
+import { checkedOptions, checkText } from '../check-arguments.js';
+import { readEntities, type Read, type ReadOptions } from '../reads.js';
+import type { RunningTransaction, SessionContext } from '../session-context.js';
+import type { Run } from './commit-runs.js';
+import type { TransactionEntities } from './transaction-api.js';
+
+const changeOptionNames = ['ifUnchanged', 'ifExists', 'basedOn', 'event', 'metadata'];
+
+/**
+ * Collects the reads and writes of one run of a transaction function.
+ *
+ * As in SQL, the first error of a read or write fails the run, even if the function catches it. Otherwise a
+ * run could commit without one of its writes, or take a failed read for an absent entity.
+ */
+export class OpenTransaction implements RunningTransaction {
+  isRunning = true;
+  /** The first error of a read or write. */
+  failure: { readonly error: unknown } | undefined;
+  /** By `entityKey`, as are the next two maps. An entity is requested once, so all its reads are equal. */
+  private readonly requested = new Map<string, Promise<Read<unknown>>>();
+  private readonly received = new Map<string, Read<unknown>>();
+  private readonly written = new Map<string, EncodedChange>();
+  private readonly named = new Set<string>();
+  private readonly idCounts = new Map<string, number>();
+
+  constructor(
+    private readonly context: SessionContext,
+    private readonly mutationId: string,
+    private readonly readOptions: Pick<ReadOptions, 'maxWaitMillis'>,
+  ) {}
+
+  get reads(): Run['reads'] {
+    return [...this.received.values()].map(({ type, id, version }) => ({ type, id, version }));
+  }
+
+  /** @throws AtollError `invalid_request` if the function has not awaited a read, and so may write more */
+  finishChanges(): readonly EncodedChange[] {
+    const open = [...this.requested.keys()].find((key) => !this.received.has(key));
+    if (open === undefined) return [...this.written.values()];
+    throw invalidRequest(`the transaction function has returned before its read of ${open}; await each read`);
+  }
+
+  newId(purpose: string): string {
+    const count = (this.idCounts.get(purpose) ?? 0) + 1;
+    this.idCounts.set(purpose, count);
+    return uuidOf(JSON.stringify([this.mutationId, purpose, count]));
+  }
+
+  fail(error: unknown): never {
+    if (this.isRunning) this.failure ??= { error };
+    throw error;
+  }
+
+  entities(type: string): TransactionEntities<unknown> {
+    const write = (id: string, change: Partial<AnyChange>, options: object = {}): void => {
+      try {
+        this.write({ ...checkedOptions(options, changeOptionNames), ...change, type, id });
+      } catch (error) {
+        this.fail(error);
+      }
+    };
+    const readMany = (ids: readonly string[]) => this.read(type, ids).catch((error) => this.fail(error));
+    return {
+      read: async (id) => (await readMany([id]))[0] as Read<unknown>,
+      readMany,
+      create: (id, create, options) => write(id, { create }, options),
+      update: (id, update, options) => write(id, { update }, options),
+      change: (id, change, options) => write(id, { change }, options),
+      delete: (id, options) => write(id, { delete: true }, options),
+    };
+  }
+
+  private async read(type: string, given: readonly string[]): Promise<readonly Read<unknown>[]> {
+    if (!Array.isArray(given)) throw invalidRequest('readMany: expected an array of ids');
+    const keys = given.map((id: string) => this.add({ type, id }));
+    const written = keys.find((key) => this.written.has(key));
+    if (written !== undefined)
+      throw invalidRequest(
+        `the transaction function reads ${written} after it has written it; read it first`,
+      );
+    const ids = [...new Set(given.map(String))].filter((id) => !this.requested.has(entityKey({ type, id })));
+    const reading = readEntities(this.context, type, ids, { ...this.readOptions, consistency: 'strong' });
+    for (const [index, id] of ids.entries()) {
+      const key = entityKey({ type, id });
+      const receive = (reads: readonly Read<unknown>[]): Read<unknown> => {
+        const read = reads[index] as Read<unknown>;
+        this.received.set(key, read);
+        return read;
+      };
+      this.requested.set(key, reading.then(receive));
+    }
+    // A copy, because the function may change the value, and the original is the basis of an update.
+    return Promise.all(
+      keys.map(async (key) => structuredClone(await this.requested.get(key)) as Read<unknown>),
+    );
+  }
+
+  private write(change: AnyChange): void {
+    const key = this.add(change);
+    const earlier = this.written.get(key);
+    const read = this.received.get(key);
+    const isBasedOnRead = read !== undefined && change.create === undefined && !change.delete;
+    const encoded = encodeChange({
+      ...(isBasedOnRead && { basedOn: read }),
+      ...change,
+      id: String(change.id),
+    });
+    this.written.set(key, copyOf(earlier ? joinChanges(earlier, encoded) : encoded));
+  }
+
+  /** Counts an entity against the limit, and returns its key. */
+  private add(entity: EntityRef): string {
+    if (!this.isRunning)
+      throw invalidRequest('the transaction function has already returned; await everything that uses tx');
+    checkText('id', entity.id);
+    const key = entityKey(entity);
+    if (this.named.add(key).size <= groupSizeMax) return key;
+    const detail = `a transaction reads and writes at most ${groupSizeMax} entities; split it`;
+    throw new AtollError('too_large', detail, { retryable: false });
+  }
+}
+
+/** The function may change an object after it has passed it to a write, for example in a loop. */
+function copyOf(change: EncodedChange): EncodedChange {
+  try {
+    return parseTrustedJson(exactJson(change)) as EncodedChange;
+  } catch (cause) {
+    const detail = `the write of ${entityKey(change)} is not JSON: ${messageOf(cause)}`;
+    throw new AtollError('invalid_value', detail, { retryable: false, cause });
+  }
+}
+
+/** An entity gets one event per transaction. So a further update adds its operations to the earlier write. */
+function joinChanges(earlier: EncodedChange, later: EncodedChange): EncodedChange {
+  const isUpdate = earlier.kind === 'update' && later.kind === 'update' && later.ifNoneMatch === undefined;
+  // The earlier write has created the entity if necessary.
+  const isSameVersion = [undefined, '*', earlier.ifMatch].includes(later.ifMatch);
+  const isSameBasis =
+    later.observed === undefined || later.observed === earlier.observed || !!earlier.ifNoneMatch;
+  if (isUpdate && isSameVersion && isSameBasis && !(earlier.event && later.event))
+    return {
+      ...earlier,
+      operations: [...earlier.operations, ...later.operations],
+      ...(later.event && { event: later.event }),
+      ...(later.metadata && { metadata: { ...earlier.metadata, ...later.metadata } }),
+    };
+  const detail = `the transaction function writes ${entityKey(later)} twice. Only updates without a further event or condition can follow a write; make it one write`;
+  throw new AtollError('duplicate_entity', detail, { retryable: false });
+}

@@ -1,0 +1,81 @@
+import { exactJson } from '@atoll/core/encoding/exact-json.js';
+import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
+import { messageOf } from '@atoll/core/errors.js';
+import { resultBytesMax } from '@atoll/core/events/event.js';
+import { AtollError, invalidRequest } from '../../errors.js';
+import { waitOptionNames } from '../changes.js';
+import { checkedOptions, checkText } from '../check-arguments.js';
+import type { SessionContext } from '../session-context.js';
+import { commitRuns, type Run } from './commit-runs.js';
+import { OpenTransaction } from './open-transaction.js';
+import type { TransactionOptions } from './transaction-api.js';
+
+interface TransactionCall {
+  readonly partitionKey: string;
+  readonly purpose: string;
+  /** Runs the application's function. */
+  readonly work: (transaction: OpenTransaction) => unknown;
+  readonly options: TransactionOptions | undefined;
+}
+
+/** See `Session.transact` with a function. */
+export async function transactFunction(context: SessionContext, call: TransactionCall): Promise<unknown> {
+  const { purpose, work } = call;
+  checkText('partitionKey', call.partitionKey);
+  checkText('purpose', purpose);
+  const partitionKey = String(call.partitionKey);
+  const options = checkedOptions(call.options ?? {}, [...waitOptionNames, 'note']);
+  const { acks = 'majority', maxWaitMillis } = options;
+  if (acks !== 'majority' && acks !== 'all') {
+    const detail = `a transaction function needs the acks 'majority' or 'all', got ${JSON.stringify(acks)}`;
+    throw new AtollError('acks_not_available', detail, { retryable: false });
+  }
+  const step = context.steps.nextTransaction(partitionKey, purpose);
+  const mutationId = context.mutationId(step.name);
+  const readOptions = maxWaitMillis === undefined ? {} : { maxWaitMillis };
+  const run = () => runOnce(context, new OpenTransaction(context, mutationId, readOptions), work);
+  try {
+    const result = await commitRuns(context, { partitionKey, mutationId, options, run });
+    if (result !== undefined) return result === '' ? undefined : parseTrustedJson(result);
+    const detail = `an earlier attempt has made the transaction "${purpose}", but its result was removed with an erased entity; nothing was written again`;
+    throw new AtollError('result_erased', detail, { retryable: false });
+  } catch (error) {
+    step.failed(error);
+    throw error;
+  }
+}
+
+/** @throws AtollError the `retryable` error of a read. The check would need the same leader */
+async function runOnce(
+  context: SessionContext,
+  transaction: OpenTransaction,
+  work: TransactionCall['work'],
+): Promise<Run> {
+  let decided: Omit<Extract<Run, { result: string }>, 'reads'> | { readonly error: unknown };
+  try {
+    const value = await context.runInside(transaction, () => work(transaction));
+    decided = { changes: transaction.finishChanges(), result: encodeResult(value) };
+  } catch (error) {
+    decided = { error };
+  }
+  transaction.isRunning = false;
+  const { failure, reads } = transaction;
+  if (failure?.error instanceof AtollError && failure.error.retryable) throw failure.error;
+  return { ...(failure ?? decided), reads };
+}
+
+/** @returns JSON, or '' for `undefined` */
+function encodeResult(value: unknown): string {
+  let text: string;
+  try {
+    text = value === undefined ? '' : exactJson(value);
+  } catch (cause) {
+    throw invalidRequest(
+      `a transaction function must return JSON, so it was not committed: result${messageOf(cause)}`,
+    );
+  }
+  const bytes = Buffer.byteLength(text);
+  if (bytes <= resultBytesMax) return text;
+  const detail = `the result of a transaction function has at most ${resultBytesMax} bytes of JSON, got ${bytes}; return ids, and read the entities afterwards`;
+  throw new AtollError('too_large', detail, { retryable: false });
+}
