@@ -8,6 +8,8 @@ const waitMillisMax = 5_000;
 
 /** A region has not received everything in time. */
 export class NotConverged extends AtollError {
+  protected static override readonly brand: string = 'atoll/NotConverged/';
+
   constructor(message: string) {
     super('not_converged', message, { retryable: true });
   }

@@ -39,6 +39,20 @@ export interface AtollErrorOptions extends ErrorOptions {
  * ```
  */
 export class AtollError extends Error {
+  /**
+   * Identifies a class in all copies of this package. A process can load several, such as the ES module and
+   * the CommonJS bundle. It starts with the value of the parent class.
+   */
+  protected static readonly brand: string = 'atoll/';
+
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // A subclass of the application has no brand of its own.
+    if (!Object.hasOwn(this, 'brand')) return super[Symbol.hasInstance](value);
+    return (
+      value instanceof Error && String((value.constructor as typeof AtollError).brand).startsWith(this.brand)
+    );
+  }
+
   override readonly name = 'AtollError';
   readonly code: ClientErrorCode;
   readonly retryable: boolean;
@@ -65,6 +79,8 @@ export function invalidRequest(message: string): AtollError {
 
 /** The region responded with an error. The request was not executed, unless an earlier attempt was. */
 export class RequestRejected extends AtollError {
+  protected static override readonly brand: string = 'atoll/RequestRejected/';
+
   constructor(readonly problem: Problem) {
     const { code, detail, retryable, requestId, region } = problem;
     super(code as ErrorCode, `${code}: ${detail}`, { retryable, requestId, region });
@@ -73,6 +89,8 @@ export class RequestRejected extends AtollError {
 
 /** No response arrived. If `wasSent` is true, a write may have been executed. */
 export class NoResponse extends AtollError {
+  protected static override readonly brand: string = 'atoll/NoResponse/';
+
   /** The HTTP status with which a load balancer or a proxy has responded in place of the region. */
   readonly proxyStatus: number | undefined;
 
@@ -93,6 +111,8 @@ export class NoResponse extends AtollError {
  * `retryable`. `cause` has the original error, which the message leaves out.
  */
 export class OutcomeUnknown extends AtollError {
+  protected static override readonly brand: string = 'atoll/OutcomeUnknown/';
+
   /** The message for the caller of your service: it has no advice for developers. */
   readonly detail: string;
 

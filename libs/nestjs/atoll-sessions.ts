@@ -3,7 +3,8 @@ import { isObservable } from 'rxjs';
 import type { Session } from '@atoll/client';
 import { checkedOptions } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
-import { scopeOf } from './request-hooks.js';
+import { captureDigest } from './request-content.js';
+import { scopeOf, scopeOfRequest } from './request-hooks.js';
 import { currentScope, RequestScope, type DeploymentName } from './request-scope.js';
 
 /** The options of `AtollSessions.run`. They give a job the user, token and key that a request would carry. */
@@ -14,10 +15,10 @@ export interface RunOptions {
   readonly token?: string | undefined;
   /** The idempotency key, such as the id of a job. Runs with the same key, user and content take effect once. */
   readonly key?: string | undefined;
-  /** JSON that distinguishes runs with the same key, such as the names of two consumers of one message. */
+  /**
+   * JSON or bytes that distinguish runs with the same key, such as the names of two consumers of one message.
+   */
   readonly content?: unknown;
-  /** The deployment whose session `resolve()` returns, if there are several. */
-  readonly deployment?: string | undefined;
   /** The W3C trace context. */
   readonly traceparent?: string | undefined;
 }
@@ -45,7 +46,9 @@ export class AtollSessions<S = unknown> {
   constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
 
   /**
-   * The session of the current request. Call it for each use, and do not store the result in a singleton.
+   * The session of the current request, from the async context. Do not store it in a singleton. A shared
+   * object, such as a lock, can run your callback in the context of another request: take the session before
+   * that callback.
    *
    * @param deployment required with several deployments
    * @throws Error outside a request
@@ -54,14 +57,32 @@ export class AtollSessions<S = unknown> {
     const scope = this.scope();
     if (deployment === undefined && this.deployments.names.length > 0)
       throw new Error(
-        'there are several deployments; call current(name), or await resolve() to use deploymentOf',
+        'there are several deployments; call current(name), or await resolve(request) to use deploymentOf',
       );
     return scope.session(deployment) as Session<T>;
   }
 
-  /** The session of the current request, in the deployment that `deploymentOf` chooses. */
-  async resolve(): Promise<Session<S>> {
-    return (await this.scope().chosenSession()) as Session<S>;
+  /**
+   * The session of a request, in the deployment that `deploymentOf` chooses. It does not depend on the async
+   * context.
+   *
+   * @param request the HTTP request, or the metadata of the gRPC call
+   */
+  async resolve(request: object): Promise<Session<S>> {
+    return (await this.scopeOf(request, 'resolve').chosenSession()) as Session<S>;
+  }
+
+  /**
+   * Identifies a body that Atoll cannot see, such as a stream that the handler still reads. Without it, such
+   * a request cannot write if it has an idempotency key. Call it before the first write.
+   *
+   * @param request the HTTP request, or the metadata of the gRPC call
+   * @param digest replaces the whole body. It must be equal in a retry, and differ for another body
+   */
+  setBodyDigest(request: object, digest: string): void {
+    if (typeof digest !== 'string' || digest === '')
+      throw new TypeError("setBodyDigest() needs a string that is not empty, such as hash.digest('hex')");
+    this.scopeOf(request, 'setBodyDigest').setBodyDigest(digest);
   }
 
   /**
@@ -69,28 +90,39 @@ export class AtollSessions<S = unknown> {
    * no token with a request that surrounds it.
    */
   async run<T>(options: RunOptions, work: () => T | Promise<T>): Promise<T> {
-    const names = ['user', 'token', 'key', 'content', 'deployment', 'traceparent'] as const;
-    const { user, content, deployment, ...headers } = checkedOptions(options, names);
+    const names = ['user', 'token', 'key', 'content', 'traceparent'] as const;
+    const { user, content, ...headers } = checkedOptions(options, names);
     for (const [name, value] of Object.entries<unknown>(headers))
       if (value !== undefined && typeof value !== 'string')
         throw new TypeError(`the option ${name} of AtollSessions.run() must be a string or undefined`);
     let isRunning = true;
+    const around = currentScope.getStore();
     const scope = new RequestScope(this.deployments, {
       ...headers,
       kind: 'run',
-      response: currentScope.getStore()?.source.response,
+      response: around?.source.response,
+      outer: around?.source.kind === 'run' ? around.source.outer : around,
       user: () => user,
-      deployment: () => deployment,
-      content: () => [content],
+      deployment: () => undefined,
+      route: [],
+      bodyDigest: headers.key === undefined ? undefined : captureDigest(content),
       responseState: () => (isRunning ? 'open' : 'sent'),
     });
-    scope.captureContent();
     try {
       const result = await currentScope.run(scope, work);
       return isObservable(result) ? (scope.handle(() => result) as T) : result;
     } finally {
       isRunning = false;
     }
+  }
+
+  private scopeOf(request: object, method: string): RequestScope {
+    const scope = scopeOfRequest(request);
+    if (scope?.deployments !== this.deployments)
+      throw new TypeError(
+        `${method}() needs the HTTP request, or the metadata of the gRPC call, that this application handles; a job has none, and calls current(deployment)`,
+      );
+    return requireRunning(scope);
   }
 
   private scope(): RequestScope {
@@ -125,8 +157,11 @@ export class AtollSessions<S = unknown> {
  */
 export const AtollSession = createParamDecorator((deployment: DeploymentName, context: ExecutionContext) => {
   const current = currentScope.getStore();
-  // An interceptor of the application may have called `run`.
-  const scope = requireRunning(current?.source.kind === 'run' ? current : scopeOf(context));
+  const own = scopeOf(context);
+  // An interceptor of the application may have called `run`. But a shared lock can also resume a request in
+  // the run of another.
+  const isInRun = current?.source.kind === 'run' && (own === undefined || current.source.outer === own);
+  const scope = requireRunning(isInRun ? current : own);
   return deployment === undefined ? scope.chosenSession() : scope.session(deployment);
 });
 

@@ -6,6 +6,7 @@ import {
   SetMetadata,
   type OnApplicationBootstrap,
   type OnModuleDestroy,
+  type Type,
 } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
 import type { AtollClient, Changed } from '@atoll/client';
@@ -29,6 +30,9 @@ interface Subscription extends Pick<OnChangeOptions, 'from'> {
 }
 
 const subscriptionKey = 'atoll:changes-of';
+
+/** All classes with `@OnChange`. */
+const decorated = new Set<Type>();
 
 /**
  * Calls the method with each change of an entity type, one after another, by whichever region it was made. A change can come more
@@ -67,6 +71,7 @@ export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDec
       throw invalidRequest(
         `${String(name)} has @OnChange twice; use two methods, or a list in the option deployment`,
       );
+    decorated.add(target.constructor as Type);
     return subscribe(target, name, descriptor);
   };
 };
@@ -79,6 +84,8 @@ interface Handler extends Subscription {
   readonly atoll: AtollClient;
   readonly call: Method;
 }
+
+type Provider = ReturnType<DiscoveryService['getProviders']>[number];
 
 const pauseMillisMax = 30_000;
 /** The application starts after this time, also if no region responds. */
@@ -117,10 +124,14 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private findHandlers(): readonly Handler[] {
     const handlers: Handler[] = [];
     const wrappers = [...this.discovery.getProviders(), ...this.discovery.getControllers()];
-    for (const wrapper of wrappers)
-      if (wrapper.isTransient || !wrapper.isDependencyTreeStatic()) this.rejectHandlersOf(wrapper.instance);
     // A provider with `useExisting` has the instance of another provider.
-    for (const instance of new Set<unknown>(wrappers.map((wrapper) => wrapper.instance))) {
+    const instances = new Set<unknown>(wrappers.map((wrapper) => wrapper.instance));
+    for (const wrapper of wrappers) {
+      if (!wrapper.isTransient && wrapper.isDependencyTreeStatic()) continue;
+      this.rejectHandlersOf(wrapper.instance);
+      if (wrapper.isFactory) this.rejectHandlersOfFactory(wrapper, instances);
+    }
+    for (const instance of instances) {
       for (const { name, method, subscription } of this.methodsOf(instance)) {
         for (const deployment of new Set(subscription.deployments)) {
           const label = `${name}${deployment ? ` in ${deployment}` : ''}`;
@@ -146,8 +157,34 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     const [handler] = this.methodsOf(placeholder);
     if (handler)
       throw invalidRequest(
-        `@OnChange at ${handler.name} needs a singleton, but its class is transient, request-scoped, or injects a request-scoped provider; move the method to a singleton`,
+        `@OnChange at ${handler.name} needs a singleton, but its provider is transient, request-scoped, or injects a request-scoped provider; move the method to a singleton`,
       );
+  }
+
+  /**
+   * A factory has no placeholder, and cannot run without a request. Its token or its code usually names the
+   * class. Otherwise its first result fails. It may return a singleton, whose handlers run.
+   */
+  private rejectHandlersOfFactory(provider: Provider, singletons: ReadonlySet<unknown>): void {
+    const factory = provider.metatype as (...injected: unknown[]) => unknown;
+    const created = Array.from(
+      String(factory).matchAll(/\bnew\s+(?:[\w$]+\.)*([\w$]+)/g),
+      ([, name]) => name,
+    );
+    const { token } = provider;
+    for (const type of decorated) {
+      if ([...singletons].some((instance) => instance instanceof type)) continue;
+      const named = typeof token === 'function' && token.prototype instanceof type ? token : type;
+      if (named === token || created.includes(type.name))
+        this.rejectHandlersOf(Object.create(named.prototype as object));
+    }
+    const check = (instance: unknown): unknown => {
+      if (!singletons.has(instance) && [...decorated].some((type) => instance instanceof type))
+        this.rejectHandlersOf(instance);
+      return instance;
+    };
+    for (const host of provider.getStaticTransientInstances()) check(host?.instance);
+    provider.metatype = async (...injected: unknown[]) => check(await factory(...injected));
   }
 
   private clientOf(label: string, deployment: string | undefined): AtollClient {

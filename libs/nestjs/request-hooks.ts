@@ -1,19 +1,22 @@
 import type { EventEmitter } from 'node:events';
 import { METHODS, type IncomingMessage, type ServerResponse } from 'node:http';
+import { inspect } from 'node:util';
 import {
   Inject,
   Injectable,
+  Logger,
   type ArgumentsHost,
   type CallHandler,
   type ExecutionContext,
 } from '@nestjs/common';
 import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core';
-import { tap, type Observable } from 'rxjs';
+import { isObservable, Observable, tap } from 'rxjs';
 import { joinHeader } from '@atoll/api/header-values.js';
 import { AtollDeployments } from './atoll-deployments.js';
 import { noteTransport } from './atoll-exception.filter.js';
 import { emptyMetadata, grpcCallOf, type GrpcCall, type GrpcMetadata } from './grpc-server-call.js';
 import { ATOLL_OPTIONS } from './inject-atoll.js';
+import { captureDigest, HttpBody } from './request-content.js';
 import { currentScope, RequestScope, type DeploymentName } from './request-scope.js';
 
 export interface RequestOptions {
@@ -45,28 +48,48 @@ type Wrapped<T> = T & { readonly raw?: T };
 type HttpRequest = IncomingMessage & { readonly originalUrl?: string; readonly body?: unknown };
 type Method = (...args: unknown[]) => unknown;
 
-/** `ServerGrpc` of @nestjs/microservices. The servers of other transports do not have the method. */
-interface RpcServer {
-  createServiceMethod?: (...args: unknown[]) => (call: GrpcCall, respond?: Method) => unknown;
+interface OpenRequest {
+  readonly scope: RequestScope;
+  /** Only a request with an idempotency key needs it. */
+  readonly body: HttpBody | undefined;
 }
 
-/** The scope of each HTTP response and gRPC call, in the last application that it has entered. */
+/** `ServerGrpc` of @nestjs/microservices. The servers of other transports do not have the method. */
+interface RpcServer {
+  createServiceMethod?: (
+    handler: Method,
+    definition: { readonly requestStream: boolean; readonly responseStream: boolean },
+    ...args: unknown[]
+  ) => (call: GrpcCall, respond?: Method) => unknown;
+}
+
+const logger = new Logger('Atoll');
+
+/**
+ * The scope of each HTTP request, gRPC call and its metadata, in the last application that it has entered.
+ */
 const scopes = new WeakMap<object, RequestScope>();
 /** The request of each response. With Fastify, it is first Node's request, and then the wrapper that has `body` and `user`. */
 const requests = new WeakMap<ServerResponse, HttpRequest>();
 
+/** @param request an HTTP request, or a gRPC call or its metadata */
+export function scopeOfRequest(request: unknown): RequestScope | undefined {
+  const given = Object(request) as Wrapped<object>;
+  return scopes.get(given) ?? scopes.get(given.raw ?? given);
+}
+
 /** A message has no scope, even if its consumer or socket was opened during a request. */
 export function scopeOf(context: ArgumentsHost): RequestScope | undefined {
-  if (context.getType<string>() === 'graphql') return currentScope.getStore();
-  const response = context.getArgByIndex<Wrapped<object> | undefined>(1);
-  return scopes.get(grpcCallOf(context) ?? response?.raw ?? response ?? {});
+  if (context.getType<string>() === 'graphql')
+    return scopeOfRequest(context.getArgByIndex<{ readonly req?: unknown } | undefined>(2)?.req);
+  return scopeOfRequest(context.getType() === 'http' ? context.getArgByIndex(0) : grpcCallOf(context));
 }
 
 /** Runs each HTTP request and gRPC call in its scope. An interceptor is not enough, because guards run before it. */
 @Injectable()
 export class RequestHooks {
   /** A request can pass through several applications on one Express server. */
-  private readonly ownScopes = new WeakMap<ServerResponse, RequestScope>();
+  private readonly opened = new WeakMap<ServerResponse, OpenRequest>();
 
   constructor(
     @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
@@ -75,9 +98,8 @@ export class RequestHooks {
     @Inject(ApplicationConfig) config: ApplicationConfig,
     @Inject(ModulesContainer) modules: ModulesContainer,
   ) {
-    // Unlike `APP_INTERCEPTOR` and `APP_PIPE`, these run before those of the application.
+    // Unlike `APP_INTERCEPTOR`, it runs before those of the application.
     config.addGlobalInterceptor({ intercept });
-    config.addGlobalPipe({ transform: captureUpload });
     modules.getRpcTargetRegistry<RpcServer>().subscribe((server) => this.hookGrpc(server));
   }
 
@@ -107,47 +129,50 @@ export class RequestHooks {
     }
   }
 
-  private httpScope(request: HttpRequest, response: ServerResponse): RequestScope {
+  private httpScope(request: Wrapped<HttpRequest>, response: ServerResponse): RequestScope {
     requests.set(response, request);
-    const scope = this.ownScopes.get(response) ?? this.openHttp(request, response);
-    scopes.set(response, scope);
-    const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers;
-    // HTTP/2 can send a body without either header.
-    const mayHaveBody =
-      length !== '0' ||
-      encoding !== undefined ||
-      (request.httpVersionMajor > 1 && 'content-type' in request.headers);
-    if (request.body !== undefined || !mayHaveBody) scope.captureContent();
+    const { scope, body } = this.opened.get(response) ?? this.openHttp(request, response);
+    scopes.set(request.raw ?? request, scope);
+    body?.capture();
     return scope;
   }
 
-  private openHttp(first: Wrapped<HttpRequest>, response: ServerResponse): RequestScope {
+  private openHttp(first: Wrapped<HttpRequest>, response: ServerResponse): OpenRequest {
     const { method, url, originalUrl = url, headers } = first;
     const request = () => requests.get(response) ?? first;
     let isClosed = response.destroyed;
     response.once('close', () => (isClosed = true));
+    const source = this.sourceOf(request, (name) => joinHeader(headers[name]));
+    const stream = first.raw ?? first;
+    const body = source.key === undefined ? undefined : new HttpBody(stream, () => request().body);
     const scope = new RequestScope(this.deployments, {
-      ...this.sourceOf(request, (name) => joinHeader(headers[name])),
+      ...source,
       kind: 'http',
       response,
-      content: () => [method, originalUrl, request().body],
+      route: [method, originalUrl],
+      bodyDigest: () => body?.digest(),
       responseState: () => responseStateOf(response.writableEnded, isClosed),
     });
-    this.ownScopes.set(response, scope);
-    emitIn(scope, first.raw ?? first);
+    this.opened.set(response, { scope, body });
+    emitIn(scope, stream);
     // Every way to respond calls `writeHead`.
     response.writeHead = withBeforeHook(response.writeHead.bind(response), () => {
       const { header } = scope;
       if (header !== '') response.setHeader('Atoll-Session', header);
     });
-    return scope;
+    return { scope, body };
   }
 
   private hookGrpc(server: RpcServer): void {
     const create = server.createServiceMethod?.bind(server);
     if (create === undefined) return;
-    server.createServiceMethod = (...args) => {
-      const method = create(...args);
+    server.createServiceMethod = (handler, definition, ...args) => {
+      const { requestStream, responseStream } = definition;
+      const method = create(
+        requestStream || responseStream ? handler : outlivingCaller(handler),
+        definition,
+        ...args,
+      );
       return (call, respond) =>
         this.runGrpc(call, (end) => method(call, respond && withBeforeHook(respond, end)));
     };
@@ -157,19 +182,21 @@ export class RequestHooks {
   private runGrpc(call: GrpcCall, method: (end: () => void) => unknown): unknown {
     let isSent = false;
     let hasSentMetadata = false;
+    const source = this.sourceOf(
+      () => call.metadata,
+      (name) => joinHeader(call.metadata.get(name)),
+    );
     const scope = new RequestScope(this.deployments, {
-      ...this.sourceOf(
-        () => call.metadata,
-        (name) => joinHeader(call.metadata.get(name)),
-      ),
+      ...source,
       kind: 'grpc',
+      route: [call.getPath()],
       // A stream of requests has no `request`: its messages have not arrived yet.
-      content: () => [call.getPath(), call.request],
+      bodyDigest:
+        source.key === undefined || call.request === undefined ? undefined : captureDigest(call.request),
       responseState: () => responseStateOf(isSent, call.cancelled),
     });
-    scopes.set(call, scope);
+    scopes.set(call, scope).set(call.metadata, scope);
     emitIn(scope, call);
-    scope.captureContent();
     const send = call.sendMetadata.bind(call);
     const sendMetadata = (own?: GrpcMetadata): void => {
       if (hasSentMetadata) return;
@@ -202,18 +229,59 @@ export class RequestHooks {
 }
 
 function intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
-  const scope = scopeOf(context);
-  const handle = () => next.handle().pipe(tap({ error: (error) => noteTransport(error, context) }));
   const isResolver = context.getType<string>() === 'graphql';
+  // The application can replace `req` in the context of GraphQL.
+  const scope = scopeOf(context) ?? (isResolver ? currentScope.getStore() : undefined);
+  const onError = (error: unknown): void => {
+    noteTransport(error, context);
+    if (scope?.source.responseState() !== 'closed') return;
+    const handler = `${context.getClass().name}.${context.getHandler().name}`;
+    logger.error(
+      `${handler} failed after its caller had disconnected: ${error instanceof Error ? error.message : inspect(error)}`,
+      inspect(error),
+    );
+  };
+  const handle = () => next.handle().pipe(tap({ error: onError }));
   if (scope === undefined || (isResolver && scope.hasEnded)) return currentScope.run(undefined, handle);
   if (!isResolver) scope.hasReachedHandler = true;
   return scope.handle(handle);
 }
 
-/** An interceptor parses a multipart body, so the first pipe is the earliest place that has its fields. */
-function captureUpload(value: unknown): unknown {
-  currentScope.getStore()?.captureContent();
-  return value;
+/**
+ * Newer versions of Nest unsubscribe from a unary call that its caller cancels. That does not stop an async
+ * handler, but it would end the scope, and hide the handler's error from interceptors and filters. So the
+ * subscription stays until the handler has a result, as over HTTP.
+ */
+function outlivingCaller(handler: Method): Method {
+  const outliving: Method = async (...args) => {
+    const scope = scopeOfRequest(args[2]);
+    const results = await handler(...args);
+    if (scope === undefined || !isObservable(results)) return results;
+    // Nest does not subscribe if the call was cancelled during its guards. The scope must end then too.
+    scope.hasReachedHandler = true;
+    return new Observable((subscriber) => {
+      let hasResult = false;
+      // The delay lets an observable complete after its result.
+      const release = (): void => {
+        if (hasResult && subscriber.closed) queueMicrotask(() => subscription.unsubscribe());
+      };
+      // With `subscriber` itself as the observer, RxJS would unsubscribe both together.
+      const subscription = scope
+        .handle(() => results)
+        .subscribe({
+          next(result) {
+            hasResult = true;
+            subscriber.next(result);
+            release();
+          },
+          error: (error) => subscriber.error(error),
+          complete: () => subscriber.complete(),
+        });
+      return release;
+    });
+  };
+  // Nest passes the name to its tracing hooks.
+  return Object.defineProperty(outliving, 'name', { value: handler.name });
 }
 
 /** The events of a streamed request come from its connection, which has no scope. */

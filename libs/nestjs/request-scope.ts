@@ -3,8 +3,6 @@ import type { ServerResponse } from 'node:http';
 import { defer, finalize, Observable } from 'rxjs';
 import type { Session } from '@atoll/client';
 import {
-  invalidRequest,
-  parseJson,
   RequestIds,
   sessionContextOf,
   SessionTokens,
@@ -30,10 +28,14 @@ export interface RequestSource {
   readonly key?: string | undefined;
   readonly traceparent?: string | undefined;
   readonly response?: ServerResponse | undefined;
+  /** The request in which `run` was called. */
+  readonly outer?: RequestScope | undefined;
   user(): string | number | null;
   deployment(): DeploymentName | Promise<DeploymentName>;
-  /** Distinguishes the request from others with the same key. */
-  content(): readonly unknown[];
+  /** With the body, it distinguishes the request from others with the same key. */
+  readonly route: readonly unknown[];
+  /** `undefined` if a part of the body is unknown. Only a request with a key needs it. */
+  readonly bodyDigest: (() => string | undefined) | undefined;
   /** `closed` means that the caller has left before the response was complete. */
   responseState(): 'open' | 'closed' | 'sent';
 }
@@ -56,7 +58,7 @@ export class RequestScope {
   private readonly sessions = new Map<DeploymentName, Session<unknown>>();
   private parts: SessionParts | undefined;
   private choice: { readonly user: unknown; readonly session: Promise<Session<unknown>> } | undefined;
-  private content: string | Error | undefined;
+  private bodyDigest: string | undefined;
   private fixed: { readonly user: string | undefined } | undefined;
 
   constructor(
@@ -84,17 +86,10 @@ export class RequestScope {
     });
   }
 
-  /** Copies the content once, before the application can change it. An error fails only the writes. */
-  captureContent(): void {
-    if (this.source.key === undefined) return;
-    try {
-      this.content ??= JSON.stringify(this.source.content());
-    } catch (error) {
-      const { message } = error as Error;
-      this.content = invalidRequest(
-        `the content of a request with an idempotency key must be JSON: ${message}`,
-      );
-    }
+  setBodyDigest(digest: string): void {
+    if (this.fixed && digest !== this.bodyDigest)
+      throw new Error('call setBodyDigest() before the first write, newId() or outgoing call of the request');
+    this.bodyDigest = digest;
   }
 
   session(deployment: DeploymentName): Session<unknown> {
@@ -164,14 +159,13 @@ export class RequestScope {
   }
 
   private contentIn(deployment: DeploymentName): readonly unknown[] {
-    if (this.runningHandlers > 0 || this.hasReachedHandler) this.captureContent();
-    if (this.content instanceof Error) throw this.content;
-    if (this.content === undefined)
+    this.bodyDigest ??= this.source.bodyDigest?.();
+    if (this.bodyDigest === undefined)
       throw new Error(
-        'a request with an idempotency key cannot write before its body is parsed; write in the handler',
+        'the request has an idempotency key, but Atoll has not seen its whole body, so it cannot tell a retry from another request; write after the body is parsed, or first call AtollSessions.setBodyDigest(request, digest) with a hash of the body',
       );
     // Without the name, `newId` would return the same ids in two sessions of one request.
-    return [...(parseJson(this.content) as unknown[]), ...(deployment === undefined ? [] : [deployment])];
+    return [...this.source.route, this.bodyDigest, deployment];
   }
 
   private knownUser(): string | number | null {

@@ -11,7 +11,7 @@ const item = entity({
   indexes: { byPrice: { by: ['shop'], orderBy: 'price' } },
 });
 const schema = defineAtoll({ entities: { ...signUp.entities, item } });
-const { client } = useTwoRegions(schema);
+const { client, doors, servers } = useTwoRegions(schema);
 const newSession = () => client('us', { connectMillis: 30_000, timeoutMillis: 60_000 }).session();
 const raise = { price: { increment: 1_000 } };
 let shops = 0;
@@ -35,6 +35,21 @@ async function newShop(length: number) {
   }
   return { session, shop, ids, visit };
 }
+
+describe('a loop in a region that is missing what the session has seen', { timeout: 60_000 }, () => {
+  it.each(['queryAll', 'listAll'])('fails in %s, unless its level is eventual', async (method) => {
+    servers.cut();
+    const { session, shop } = await newShop(1);
+    const { item } = client('eu').session({ token: session.token });
+    const loop = (options: { consistency?: 'eventual' }) =>
+      method === 'listAll'
+        ? item.listAll({ ...options, maxWaitMillis: 10 })
+        : item.queryAll('byPrice', { ...options, maxWaitMillis: 10, where: { shop } });
+    await doors.us.close();
+    await expect(loop({}).next()).rejects.toMatchObject({ code: 'not_caught_up' });
+    await expect(loop({ consistency: 'eventual' }).next()).resolves.toBeDefined();
+  });
+});
 
 describe('a loop over queryAll', { timeout: 60_000 }, () => {
   it('raises each of 101 prices once', async () => {

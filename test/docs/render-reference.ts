@@ -133,7 +133,7 @@ function propertiesOf(member: ts.Node): readonly Property[] {
     return member.parameters.filter((one) => ts.isParameterPropertyDeclaration(one, member));
   const isProperty =
     ts.isPropertySignature(member) ||
-    ts.isPropertyDeclaration(member) ||
+    (ts.isPropertyDeclaration(member) && !(ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static)) ||
     ts.isCallSignatureDeclaration(member);
   return isProperty ? [member] : [];
 }

@@ -155,7 +155,12 @@ export interface EntityApi<E, All = unknown> {
   list<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     options?: PageOptions & Select<Names> & Include<E, With>,
   ): Promise<EntityPage<Selected<E, Names>, Included<E, All, With>>>;
-  /** All entities that exist, in the order of their ids, for `for await`. It reads the next page when the loop needs it. */
+  /**
+   * All entities that exist, in the order of their ids, for `for await`. It reads the next page when the loop
+   * needs it. The default level is `session`, also for `include`.
+   *
+   * @throws AtollError `not_caught_up` if the region is missing what the session has seen
+   */
   listAll<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     options?: LocalReadOptions & PageSize & Select<Names> & Include<E, With>,
   ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
@@ -263,7 +268,8 @@ const conflictFilterNames = ['id', 'state', 'field', 'decision'] satisfies (keyo
 const readNames = [...readOptionNames, 'select'];
 
 /**
- * The entities of all pages.
+ * The entities of all pages. A loop without entities could not show `syncing`, so the default level is
+ * `session`.
  *
  * @throws AtollError `invalid_request` for an option of a single page
  */
@@ -271,7 +277,11 @@ async function* allEntities<Entity>(
   given: unknown,
   readPage: (options: object) => Promise<Pick<Page, 'next'> & { readonly entities: readonly Entity[] }>,
 ): AsyncGenerator<Entity> {
-  const { pageSize: limit, ...options } = checkedOptions(given as PageSize);
+  const {
+    pageSize: limit,
+    consistency = 'session',
+    ...options
+  } = checkedOptions(given as PageSize & LocalReadOptions);
   const wrong = ['limit', 'after', 'offset', 'count'].find(
     (name) => Reflect.get(options, name) !== undefined,
   );
@@ -279,7 +289,7 @@ async function* allEntities<Entity>(
     throw invalidRequest(
       `${wrong}: a loop over all entities has no such option; \`pageSize\` sets the size of its pages`,
     );
-  for await (const { entities } of pagesOf((after) => readPage({ ...options, limit, after })))
+  for await (const { entities } of pagesOf((after) => readPage({ ...options, consistency, limit, after })))
     yield* entities;
 }
 

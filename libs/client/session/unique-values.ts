@@ -74,6 +74,8 @@ export interface UniqueApi<E, Field> {
 
 /** The values of these `fields` already belong to other entities. Nothing was written. Its code is `value_taken`. */
 export class ValueTaken extends AtollError {
+  protected static override readonly brand: string = 'atoll/ValueTaken/';
+
   constructor(readonly fields: readonly string[]) {
     super('value_taken', `already taken: ${fields.join(', ')}`, { retryable: false });
   }

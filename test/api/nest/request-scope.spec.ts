@@ -1,4 +1,5 @@
 import 'reflect-metadata';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -8,6 +9,7 @@ import {
   Controller,
   Inject,
   Injectable,
+  Logger,
   Module,
   Post,
   Redirect,
@@ -20,14 +22,16 @@ import {
   UseGuards,
   UseInterceptors,
   type ArgumentsHost,
+  type CallHandler,
   type ExecutionContext,
   type INestApplication,
   type MiddlewareConsumer,
+  type Provider,
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ExpressAdapter, NoFilesInterceptor } from '@nestjs/platform-express';
-import { of } from 'rxjs';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { ExpressAdapter } from '@nestjs/platform-express';
+import { AsyncSubject, firstValueFrom, mergeMap, of, type Observable } from 'rxjs';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AtollError, type Session } from '@atoll/client';
 import { contextOf } from '@atoll/client/internal';
 import {
@@ -67,6 +71,7 @@ let middleware: (next: () => void) => unknown;
 let beforeSignIn: (request: Request) => unknown;
 let handler: (request: Request, given: Session<LiveSchema>) => unknown;
 let rawHandler: (request: IncomingMessage, response: ServerResponse) => unknown;
+let intercept: (handle: () => Observable<unknown>) => Observable<unknown> | Promise<Observable<unknown>>;
 let rule: () => unknown;
 let lastToken: string | undefined;
 
@@ -131,10 +136,10 @@ class Routes {
     return write();
   }
 
-  @Post('upload')
-  @UseInterceptors(NoFilesInterceptor())
-  upload(@Body(stamp) _: object) {
-    return write();
+  @Post('intercepted')
+  @UseInterceptors({ intercept: (_: unknown, next: CallHandler) => intercept(() => next.handle()) })
+  intercepted(@AtollSession() given: Session<LiveSchema>) {
+    return given.item.change(id, like);
   }
 
   @Post('send')
@@ -199,6 +204,64 @@ function useApp(platform: (typeof platforms)[number], options: AtollModuleOption
 const post = (url = '', headers = {}, body = {}) =>
   sendRequest(base, { url, headers: { 'idempotency-key': id, ...headers }, body: JSON.stringify(body) });
 
+type CallBack = (callback: () => Promise<unknown>) => Promise<unknown>;
+
+/** Each waits for two requests, and then runs both callbacks in the context of one of them. */
+const sharedObjects: [string, () => CallBack][] = [
+  [
+    'mergeMap on a client that connects',
+    () => {
+      const connected = new AsyncSubject<void>();
+      return (callback) => {
+        const isSecond = connected.observed;
+        const result = firstValueFrom(connected.pipe(mergeMap(callback)));
+        connected.next();
+        if (isSecond) connected.complete();
+        return result;
+      };
+    },
+  ],
+  [
+    'a lock',
+    () => {
+      const waiting: (() => Promise<unknown>)[] = [];
+      return (callback) =>
+        new Promise((resolve, reject) => {
+          if (waiting.push(() => callback().then(resolve, reject)) === 2) void waiting[1]!().then(waiting[0]);
+        });
+    },
+  ],
+];
+
+describe.each(sharedObjects)('a callback of %s', (_, create) => {
+  useApp('express', { ...europe.options, user });
+  const likeIn = (session: Session<LiveSchema>) => session.item.change(id, like);
+  async function writersWith(callbackOf: (request: Request) => () => Promise<unknown>) {
+    const callBack = create();
+    const both = Promise.withResolvers<void>();
+    let ended = 0;
+    // No request ends before both callbacks have run.
+    handler = async (request) => {
+      await callBack(callbackOf(request)).finally(() => (ended += 1) === 2 && both.resolve());
+      await both.promise;
+    };
+    await Promise.all([post(), post('', { 'x-user': 'bob' })]);
+    return new Set(await europe.writersOf(id));
+  }
+
+  it('gets the session of another request from current(), as the limits say', async () => {
+    expect((await writersWith(() => write)).size).toBe(1);
+  });
+
+  it.each<[string, Parameters<typeof writersWith>[0]]>([
+    ['a session that was taken before', () => likeIn.bind(undefined, sessions.current())],
+    ['AsyncLocalStorage.bind', () => AsyncLocalStorage.bind(write)],
+    ['resolve', (request) => async () => likeIn(await sessions.resolve(request))],
+  ])('writes for its own user with %s', async (_way, callbackOf) => {
+    expect(await writersWith(callbackOf)).toEqual(new Set(['ada', 'bob']));
+  });
+});
+
 describe.each(platforms)('a request on %s', (platform) => {
   useApp(platform, { ...europe.options, user });
 
@@ -212,7 +275,7 @@ describe.each(platforms)('a request on %s', (platform) => {
     const seen: unknown[] = [];
     middleware = (next) => seen.push(sessions.current()) && next();
     beforeSignIn = () => seen.push(sessions.current());
-    handler = async (_, given) => seen.push(given, sessions.current(), await sessions.resolve());
+    handler = async (request, given) => seen.push(given, sessions.current(), await sessions.resolve(request));
     await post();
     expect([seen.length, new Set(seen).size]).toEqual([5, 1]);
   });
@@ -293,6 +356,33 @@ describe.each(platforms)('a request on %s', (platform) => {
     expect(await outcome).toBe('ok');
   });
 
+  it('logs an error that comes after its caller has left', async () => {
+    const log = vi.spyOn(Logger.prototype, 'error');
+    onTestFinished(() => log.mockRestore());
+    const caller = new AbortController();
+    rawHandler = async (_, response) => {
+      caller.abort();
+      await once(response, 'close');
+      throw new AtollError('no_majority', 'too few regions', { retryable: true });
+    };
+    await fetch(`${base}/raw`, { method: 'POST', signal: caller.signal }).catch(() => undefined);
+    await expect.poll(() => String(log.mock.calls)).toMatch(/Routes.raw failed .*too few regions/);
+  });
+
+  it('takes the session of a run that its interceptor starts, but not of another run', async () => {
+    intercept = (handle) => sessions.run({ user: 'own' }, handle);
+    await post('/intercepted');
+    const ended = Promise.withResolvers<void>();
+    const job = sessions.run({ user: 'job' }, () => {
+      intercept = AsyncLocalStorage.snapshot();
+      return ended.promise;
+    });
+    await post('/intercepted');
+    ended.resolve();
+    await job;
+    expect((await europe.writersOf(id)).toSorted()).toEqual(['ada', 'own']);
+  });
+
   it('has ended for code that it leaves behind, whose own session still works', async () => {
     const responded = Promise.withResolvers<void>();
     let outcomes: Promise<string[]> | undefined;
@@ -328,36 +418,11 @@ describe.each(platforms)('a request on %s', (platform) => {
   });
 });
 
-describe('a multipart request', () => {
-  useApp('express', { ...europe.options, user });
-  const upload = (title: string) => {
-    const body = new FormData();
-    body.set('title', title);
-    return fetch(`${base}/upload`, { method: 'POST', headers: { 'idempotency-key': id }, body });
-  };
-
-  it('has its fields as content, also if a guard has used the session', async () => {
-    beforeSignIn = () => sessions.current().item.read(id);
-    for (const title of ['a', 'a', 'b']) await upload(title);
-    expect(await europe.writersOf(id)).toHaveLength(2);
-  });
-
-  it('cannot write before its fields are known', async () => {
-    let outcome = '';
-    beforeSignIn = async (request) => {
-      request.user = { id: 'ada', home: '' };
-      outcome = await outcomeOf(write);
-    };
-    await upload('a');
-    expect(outcome).toContain('before its body is parsed');
-  });
-});
-
 describe.each(platforms)('several deployments on %s', (platform) => {
   let homeOf: (request: Request) => string;
   const deployments = { europe: europe.options, america: america.options };
   useApp(platform, { deployments, user, deploymentOf: async (request) => homeOf(request) });
-  const writeHome = async () => (await sessions.resolve()).item.change(id, like);
+  const writeHome = async (request: object) => (await sessions.resolve(request)).item.change(id, like);
   const writers = () => Promise.all([europe.writersOf(id), america.writersOf(id)]);
 
   it('keep 200 concurrent requests apart, although one of them resumes all others', async () => {
@@ -371,8 +436,8 @@ describe.each(platforms)('several deployments on %s', (platform) => {
     middleware = (next) => waiting.push(next) === callers.length && waiting.forEach((resume) => resume());
     beforeSignIn = (request) => ofGuard.set(request, sessions.current(String(request.headers['x-home'])));
     handler = async (request, given) => {
-      await (await sessions.resolve()).item.change(user(request), like);
-      const isOwn = given === ofGuard.get(request) && given === (await sessions.resolve());
+      await (await sessions.resolve(request)).item.change(user(request), like);
+      const isOwn = given === ofGuard.get(request) && given === (await sessions.resolve(request));
       return isOwn && `${homeOf(request)}=${given.token}`;
     };
     const responses = await Promise.all(
@@ -389,27 +454,36 @@ describe.each(platforms)('several deployments on %s', (platform) => {
 
   it.each(['nowhere', 'europe'])('forget the choice of %s from before the sign-in', async (early) => {
     homeOf = (request) => request.user?.home ?? early;
-    beforeSignIn = () => outcomeOf(() => sessions.resolve());
+    beforeSignIn = (request) => outcomeOf(() => sessions.resolve(request));
     handler = writeHome;
     await post('', { 'x-home': 'america' });
     expect(await writers()).toEqual([[], ['ada']]);
   });
 
+  it.each(sharedObjects)('are chosen by the request in a callback of %s', async (_, create) => {
+    const callBack = create();
+    homeOf = (request) => request.user!.home;
+    handler = (request) => callBack(() => writeHome(request));
+    await Promise.all([post('', { 'x-home': 'europe' }), post('', { 'x-home': 'america', 'x-user': 'bob' })]);
+    expect(await writers()).toEqual([['ada'], ['bob']]);
+  });
+
   it('choose again after a failure', async () => {
     const homes = ['nowhere', 'america'];
     homeOf = () => homes.shift()!;
-    rawHandler = (_, response) =>
-      outcomeOf(writeHome)
-        .then(writeHome)
+    rawHandler = (request, response) =>
+      outcomeOf(() => writeHome(request))
+        .then(() => writeHome(request))
         .finally(() => response.end());
     await post('/raw');
     expect(await writers()).toEqual([[], ['ada']]);
   });
 
   it('have no default in a job', async () => {
-    await expect(sessions.run({ user: 'job' }, writeHome)).rejects.toThrow('there is no default');
-    await expect(sessions.run({ user: 'job' }, write)).rejects.toThrow('await resolve()');
-    await sessions.run({ user: 'job', deployment: 'america' }, writeHome);
+    for (const request of [undefined as never, {}])
+      await expect(sessions.run({ user: 'job' }, () => writeHome(request))).rejects.toThrow('a job has none');
+    await expect(sessions.run({ user: 'job' }, write)).rejects.toThrow('await resolve(request)');
+    await sessions.run({ user: 'job' }, () => sessions.current('america').item.change(id, like));
     expect(await writers()).toEqual([[], ['job']]);
   });
 });
@@ -444,6 +518,19 @@ describe('a job', () => {
     expect(await late).toEqual(namesRun);
   });
 
+  it('tells bytes and collections apart, and rejects content that it cannot read', async () => {
+    const contents = ['a', 'a', 'b'].flatMap((text) => [
+      new TextEncoder().encode(text).buffer,
+      new Set([text]),
+    ]);
+    for (const content of contents) await sessions.run({ key: id, user: 'job', content }, write);
+    expect(await europe.writersOf(id)).toHaveLength(4);
+    for (const file of [new Blob(['a']), new Blob(['a']).stream(), Promise.resolve('a')])
+      await expect(sessions.run({ key: id, user: 'job', content: { file } }, write)).rejects.toThrow(
+        'JSON or bytes',
+      );
+  });
+
   it('continues the session of its token', async () => {
     const token = await europe.likeFarAway(id);
     const { value } = await sessions.run({ token, user: null }, () => sessions.current().item.read(id));
@@ -472,5 +559,54 @@ describe('@OnChange', () => {
     const created = await NestFactory.create(Root, { logger: false, abortOnError: false });
     onTestFinished(() => created.close());
     expect(await outcomeOf(() => created.init())).toContain('@OnChange at Cache.onItem needs a singleton');
+  });
+
+  class Mailer {
+    @OnChange('item')
+    onItem() {}
+  }
+  const createMailer = () => new Mailer();
+  const scope = Scope.REQUEST;
+  const needsSingleton = '@OnChange at Mailer.onItem needs a singleton';
+
+  async function start(...providers: Provider[]) {
+    const started = await serve('express', {
+      imports: [AtollModule.forRoot({ ...europe.options, user })],
+      providers,
+    });
+    onTestFinished(() => started.app.close());
+    return started.app;
+  }
+
+  it.each<[string, ...Provider[]]>([
+    ['has the class as its token', { provide: Mailer, scope, useFactory: () => createMailer() }],
+    ['creates the class', { provide: 'mailer', scope, useFactory: createMailer }],
+    [
+      'injects a request-scoped provider',
+      PerRequest,
+      { provide: 'mailer', inject: [PerRequest], useFactory: createMailer },
+    ],
+    [
+      'is transient',
+      { provide: 'mailer', scope: Scope.TRANSIENT, useFactory: () => createMailer() },
+      { provide: 'user', inject: ['mailer'], useFactory: () => ({}) },
+    ],
+  ])('fails the start in a factory that %s', async (_, ...providers) => {
+    await expect(start(...providers)).rejects.toThrow(needsSingleton);
+  });
+
+  it('fails the first use of a factory that does not name its class', async () => {
+    const started = await start({ provide: 'mailer', scope, useFactory: () => createMailer() });
+    await expect(started.resolve('mailer')).rejects.toThrow(needsSingleton);
+  });
+
+  it('accepts a request-scoped factory that returns a singleton', async () => {
+    const started = await start(Mailer, {
+      provide: 'mailer',
+      scope,
+      inject: [Mailer],
+      useFactory: (one: Mailer) => one,
+    });
+    expect(await started.resolve('mailer')).toBe(started.get(Mailer));
   });
 });

@@ -1,6 +1,7 @@
 import 'reflect-metadata';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
+import { once, type EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
@@ -26,12 +27,13 @@ import {
   GrpcStreamCall,
   GrpcStreamMethod,
   MessagePattern,
+  RpcException,
   Transport,
   type ClientProxy,
 } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { concatMap, EMPTY, firstValueFrom, type Observable } from 'rxjs';
+import { concat, concatMap, defer, EMPTY, firstValueFrom, NEVER, tap, type Observable } from 'rxjs';
 import {
   afterAll,
   beforeAll,
@@ -62,6 +64,8 @@ let app: INestApplication;
 let sessions: AtollSessions<LiveSchema>;
 let id: string;
 let lastToken: string | undefined;
+let lastStream: grpc.ClientDuplexStream<object, object>;
+let slowHandler: (loseCaller: () => Promise<void>) => Promise<unknown>;
 let caught: unknown[];
 let log: MockInstance;
 const logged = () => String(log.mock.calls);
@@ -191,17 +195,33 @@ class Likes {
   }
 
   @GrpcMethod()
+  slow(_: object, __: unknown, call: EventEmitter) {
+    return slowHandler(async () => {
+      const cancelled = once(call, 'cancelled');
+      lastStream.cancel();
+      await cancelled;
+    });
+  }
+
+  @GrpcMethod()
   empty() {
     return write().then(() => EMPTY);
   }
 
   @GrpcStreamMethod()
-  each(items: Observable<object>) {
+  each(items: Observable<object>, metadata: grpc.Metadata) {
+    sessions.setBodyDigest(metadata, id);
+    return this.unseen(items);
+  }
+
+  @GrpcStreamMethod()
+  unseen(items: Observable<object>) {
     return items.pipe(concatMap(() => write()));
   }
 
   @GrpcStreamCall()
   raw(call: Readable, respond: grpc.sendUnaryData<object>) {
+    sessions.setBodyDigest(call, id);
     call.on('end', () => void write().then((item) => respond(null, item), respond)).resume();
   }
 }
@@ -257,18 +277,19 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
     sendRequest(base, { url: '/graphql', headers, body: JSON.stringify({ query }) });
 
   /** On the wire, every kind of method is a pair of streams. */
-  async function call(method: string, headers = {}) {
+  async function call(method: string, headers = {}, file = '') {
     const { path, requestSerialize, responseDeserialize } = (
       loadSync(protoPath)['likes.Likes'] as grpc.ServiceDefinition
     )[method]!;
     const metadata = grpc.Metadata.fromHttp2Headers({ 'idempotency-key': id, ...headers });
     const stream = channel.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
+    lastStream = stream;
     let token: unknown = null;
     stream.on('metadata', (received: grpc.Metadata) => ([token = null] = received.get('atoll-session')));
     stream
       .on('error', () => undefined)
       .resume()
-      .end({ id });
+      .end({ id, file: Buffer.from(file) });
     const status = await new Promise<grpc.StatusObject>((resolve) => stream.on('status', resolve));
     return { code: status.code, token, trailers: status.metadata.getMap() };
   }
@@ -343,6 +364,73 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
       expect(await writersOf(id)).toEqual(['ada']);
     },
   );
+
+  it('tells gRPC calls apart by their bytes', async () => {
+    for (const file of ['a', 'a', 'b']) await call('OwnMetadata', {}, file);
+    expect(await writersOf(id)).toHaveLength(2);
+  });
+
+  it('asks for the digest of a stream of requests that has a key', async () => {
+    expect((await call('Unseen')).code).not.toBe(grpc.status.OK);
+    expect(logged()).toContain('setBodyDigest(request, digest)');
+    expect(await writersOf(id)).toEqual([]);
+  });
+
+  it('keeps the session of a cancelled gRPC call until its handler ends', async () => {
+    const outcome = new Promise((resolve) => {
+      slowHandler = (loseCaller) =>
+        loseCaller()
+          .then(() => write())
+          .then(() => resolve(AsyncLocalStorage.bind(() => sessions.current())), resolve);
+    });
+    await call('Slow');
+    const current = (await outcome) as () => unknown;
+    expect(await writersOf(id)).toEqual(['ada']);
+    expect(current).toThrow('has ended');
+  });
+
+  it('lets the observable of a cancelled gRPC call complete, or drops it after its first result', async () => {
+    for (const rest of [EMPTY, NEVER]) {
+      const events: string[] = [];
+      await new Promise<void>((resolve) => {
+        const observer = { complete: () => events.push('complete'), finalize: resolve };
+        slowHandler = async (loseCaller) => concat(defer(loseCaller), rest).pipe(tap(observer));
+        void call('Slow');
+      });
+      expect(events).toEqual(rest === EMPTY ? ['complete'] : []);
+    }
+  });
+
+  it('sells the last unit once if a gRPC caller leaves during the payment, and retries', async () => {
+    const stock = { type: 'item', id: `stock-${id}`, field: 'units', by: 1 };
+    const inJob = <T>(work: (session: Session<LiveSchema>) => Promise<T>) =>
+      sessions.run({ user: 'clerk' }, () => work(sessions.current()));
+    await inJob(({ item }) => item.update(stock.id, { units: { increment: 1 } }));
+    const checkout = (pay: () => Promise<unknown>) =>
+      sessions
+        .current()
+        .take('order', [stock], { work: () => pay().then(() => write()), isRejection: () => false });
+    const first = new Promise(
+      (resolve) => (slowHandler = (loseCaller) => checkout(loseCaller).then(resolve, resolve)),
+    );
+    expect((await call('Slow')).code).toBe(grpc.status.CANCELLED);
+    expect(await first).toEqual({ id });
+    slowHandler = () => checkout(() => Promise.resolve());
+    expect((await call('Slow')).code).toBe(grpc.status.OK);
+    expect(await writersOf(id)).toEqual(['ada']);
+    expect((await inJob(({ item }) => item.read(stock.id))).value?.units).toMatchObject({ value: 0 });
+  });
+
+  it.each([
+    new AtollError('no_majority', 'too late', { retryable: true }),
+    new RpcException('too late'),
+    new Error('too late'),
+  ])('logs the %s of a cancelled gRPC call', async (error) => {
+    slowHandler = (loseCaller) => loseCaller().then(() => Promise.reject(error));
+    await call('Slow');
+    await expect.poll(logged).toMatch(/Likes.slow failed .*too late/);
+    if (!(error instanceof AtollError)) expect(caught).toEqual([error]);
+  });
 
   it('keeps the code, retryable and the token of a failed gRPC call', async () => {
     const trailers = { 'atoll-error-code': 'acks_incomplete', 'atoll-retryable': 'true' };
