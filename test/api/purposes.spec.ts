@@ -1,6 +1,9 @@
+import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { NestFactory } from '@nestjs/core';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AtollError, newMutationId, type Session } from '@atoll/client';
+import { AtollModule, AtollSessions } from '@atoll/nestjs';
 import {
   addWinsMap,
   boundedCounter,
@@ -34,7 +37,7 @@ const schema = defineAtoll({
   },
 });
 type Office = Session<typeof schema>;
-const { client } = useTwoRegions(schema);
+const { client, doors } = useTwoRegions(schema);
 const steady = { connectMillis: 60_000 };
 const sessionOf = (key?: string): Office =>
   client('us', steady).session({ request: { key, user: 'ada', content: null } });
@@ -165,6 +168,19 @@ describe('the warning about a missing purpose', { timeout: 60_000 }, () => {
     if (name === 'query') session.newId();
     else if (name === 'queryAll') session.newId();
     else session.newId('a');
+    expect(warnings).toEqual([expect.stringMatching(inThisFile)]);
+  });
+
+  it('is given in a request of Nest without a key, but not across two requests', async () => {
+    const options = { nearest: 'us', regions: { us: doors.us.url }, direct: false, user: () => 'ada' };
+    const app = await NestFactory.createApplicationContext(AtollModule.forRoot(options), { logger: false });
+    onTestFinished(() => app.close());
+    const sessions = app.get<AtollSessions<typeof schema>>(AtollSessions);
+    const id = newId();
+    const refund = () => sessions.current().wallet.update(id, credit);
+    for (const user of ['ada', 'ada']) await sessions.run({ user }, refund);
+    expect(warnings).toEqual([]);
+    await sessions.run({ user: 'ada' }, () => refund().then(refund));
     expect(warnings).toEqual([expect.stringMatching(inThisFile)]);
   });
 

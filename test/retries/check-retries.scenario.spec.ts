@@ -1,30 +1,23 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { connectAtoll, serverTime, type AtollClient, type Session } from '@atoll/client';
-import { RetryCheckFailed, startAtoll, type TestAtoll } from '@atoll/testing';
-import { build } from '../build.js';
+import { RetryCheckFailed } from '@atoll/testing';
 import type schema from './atoll.config.js';
+import { useRegions } from './use-regions.js';
 
 type Office = Session<typeof schema>;
 type Work = (session: Office) => Promise<unknown>;
 
-let atoll: TestAtoll<typeof schema, 'us' | 'eu'>;
+const regions = useRegions<typeof schema>(new URL('atoll.config.ts', import.meta.url));
 let client: AtollClient<typeof schema>;
-
-beforeAll(async () => {
-  await build();
-  const config = new URL('atoll.config.ts', import.meta.url);
-  atoll = await startAtoll({ config, regions: ['us', 'eu'], servers: false });
-  client = connectAtoll({ regions: atoll.regions, nearest: 'us', timeoutMillis: 50, connectMillis: 60_000 });
-}, 300_000);
-afterAll(async () => {
-  client?.close();
-  await atoll?.stop();
+beforeAll(() => {
+  client = connectAtoll(regions.options());
 });
+afterAll(() => client?.close());
 
 const check = (handle: Work, setUp?: Work) =>
-  atoll.checkRetries({
-    setUp: () => setUp?.(atoll.in.us),
+  regions.atoll.checkRetries({
+    setUp: () => setUp?.(regions.atoll.in.us),
     request: (key) => handle(client.session({ request: { key, user: 'ada', content: null } })),
   });
 
@@ -44,15 +37,44 @@ const openAccount: Work = ({ account }) => account.create('acme:ada', { cents: {
 
 describe('a payment after a check of the balance', () => {
   it('is found to report "not enough" after it has paid', async () => {
-    const pay: Work = async ({ account }) => {
+    const payIfUnchanged: Work = async ({ account }) => {
       const read = await account.read('acme:ada', strong);
       if ((read.value?.cents ?? 0) < 500) return 'not enough';
       await account.update('acme:ada', debit, { ifUnchanged: read });
       return 'paid';
     };
-    const failure = await failureOf(check(pay, openAccount));
+    const failure = await failureOf(check(payIfUnchanged, openAccount));
     expect(failure).toContain('write 1 of 1 (update cents of account/acme:ada)');
     expect(failure).toContain('result: expected "paid", got "not enough"');
+  });
+
+  const pay: Work = (session) =>
+    session.transact('acme', 'pay', async (tx) => {
+      if (((await tx.account.read('acme:ada')).value?.cents ?? 0) < 500) return 'not enough';
+      tx.account.update('acme:ada', debit);
+      return 'paid';
+    });
+
+  it('passes as a transaction function', async () => {
+    expect(await check(pay, openAccount)).toEqual(['update cents of account/acme:ada']);
+  });
+
+  it('cannot be checked without money, because the function stores nothing', async () => {
+    expect(await failureOf(check(pay))).toContain('stored nothing, so there is no retry to check');
+  });
+
+  it('counts a function that only reads as a write, and finds that its retry decides again', async () => {
+    const lookAndPay: Work = async (session) => {
+      const left = await session.transact(
+        'acme',
+        'look',
+        async (tx) => (await tx.account.read('acme:ada')).value,
+      );
+      return [left, await pay(session)];
+    };
+    const failure = await failureOf(check(lookAndPay, openAccount));
+    expect(failure).toContain('write 2 of 2');
+    expect(failure).toContain('result[0].cents: expected 500, got 0');
   });
 });
 
@@ -71,6 +93,19 @@ describe('a booking after a check of the room', () => {
     expect(failure).toContain('(update bookedBy of room/acme:blue, update cents of account/acme:ada)');
     expect(failure).toContain('result.status: expected 201, got 409');
     expect(failure).toContain('result.body.booked: expected true, got false');
+  });
+
+  it('passes as a transaction function', async () => {
+    const book: Work = async (session) => {
+      const booked = await session.transact('acme', 'book', async (tx) => {
+        if ((await tx.room.read('acme:blue')).value?.bookedBy) return false;
+        tx.room.update('acme:blue', { bookedBy: 'ada' });
+        tx.account.update('acme:ada', debit);
+        return true;
+      });
+      return Response.json({ booked }, { status: booked ? 201 : 409 });
+    };
+    expect(await check(book, openAccount)).toHaveLength(1);
   });
 });
 
@@ -128,7 +163,7 @@ describe('checkRetries', () => {
 
   it('loses the response of the region that accepts a write', async () => {
     const spend: Work = ({ stock }) => stock.update('tea', { units: { spend: 1 } }).then(() => 'sold');
-    const deliver = () => atoll.in.eu.stock.update('tea', { units: { increment: 1 } });
+    const deliver = () => regions.atoll.in.eu.stock.update('tea', { units: { increment: 1 } });
     expect(await check(spend, deliver)).toEqual(['update units of stock/tea']);
   });
 
@@ -187,6 +222,6 @@ describe('checkRetries', () => {
     let runs = 0;
     const twice: Work = async ({ wallet }) => (runs += 1) <= 2 && wallet.update('ada', credit);
     expect(await failureOf(check(twice))).toContain('did not make write 1 of 1');
-    await atoll.in.us.wallet.update('ada', credit);
+    await regions.atoll.in.us.wallet.update('ada', credit);
   });
 });

@@ -78,11 +78,15 @@ export class CardsController {
   }
 
   @Post(':id/erase')
-  async erase(@Param('id') id: string, @Req() { user }: SignedIn) {
+  async erase(@Param('id') id: string, @Req() { user }: SignedIn, @AtollSession() session: Session<Boards>) {
     if (!user.isAdmin) throw new HttpException('Only an admin can erase a card.', 403);
+    // A retried request finds the card erased.
+    const { value, erasureVersion } = await session.card.read(id);
+    if (isOfTeam(id, user) && value === null && erasureVersion !== undefined) return;
     if (!isDeleted(await this.read(id, user))) throw new HttpException('Delete the card first.', 409);
     const erasure = { type: 'card', id, reason: 'erased on the board', dryRun: false };
-    await eraseEntity(this.region, erasure, { user: user.id });
+    const mutationId = session.headersFor('erase')['idempotency-key'];
+    await eraseEntity(this.region, erasure, { user: user.id, mutationId });
   }
 
   /** The last overwritten value of each field. A lost `rank` would mean nothing to a user. */

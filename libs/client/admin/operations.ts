@@ -202,17 +202,16 @@ export async function* publishType(
   }
 }
 
-/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. Each call erases it once. */
+/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. Calls with the same `mutationId` erase it once. */
 export function eraseEntity(
   region: AdminClient,
   request: Decided<RequestOf<'EraseEntity'>>,
-  { user }: { readonly user?: string } = {},
+  {
+    user,
+    mutationId = newMutationId(region.region),
+  }: { readonly user?: string; readonly mutationId?: string } = {},
 ): Promise<ResponseOf<'EraseEntity'>> {
-  return region.request(
-    'POST /v1/admin/erase',
-    { body: request },
-    { mutationId: newMutationId(region.region), user },
-  );
+  return region.request('POST /v1/admin/erase', { body: request }, { mutationId, user });
 }
 
 /** The erasures of an entity that the region has applied. */
