@@ -147,6 +147,48 @@ describe('a retried transaction function', { timeout: 60_000 }, () => {
     expect(await centsOf(a)).toBe(0);
     expect(warn.mock.calls[0]?.[0]).toContain('calls transact twice');
   });
+
+  it.each<[string, (id: string) => Work]>([
+    ['has thrown', () => () => Promise.reject(new Declined())],
+    ['was rejected', (id) => (tx) => tx.room.create(id, {})],
+  ])('pays once if only its first attempt has repeated a function that %s', async (_name, failing) => {
+    const { key, a, other, attempt, centsOf } = newHotel();
+    const warn = spyOnWarnings();
+    await other.account.create(a, { cents: 1_000 });
+    await other.room.create(a, {});
+    const first = attempt();
+    await expect(first.transact(key, 'pay', failing(a))).rejects.toThrow();
+    await first.transact(key, 'pay', pay(a));
+    expect(await attempt().transact(key, 'pay', pay(a))).toBe('paid');
+    expect([await centsOf(a), warn.mock.calls]).toEqual([500, []]);
+  });
+
+  it('pays once after a rejection in the work of take, which the next attempt skips', async () => {
+    const { key, a, other, attempt, centsOf } = newHotel();
+    await other.account.create(a, { cents: 1_000 });
+    await other.wallet.update(a, { cents: { increment: 1 } });
+    for (const session of [attempt(), attempt()]) {
+      const taking = session.take('tea', [{ type: 'wallet', id: a, field: 'cents', by: 1 }], {
+        work: () => session.transact(key, 'pay', () => Promise.reject(new Declined())),
+        isRejection: (error) => error instanceof Declined,
+      });
+      await expect(taking).rejects.toThrow();
+      await session.transact(key, 'pay', pay(a));
+    }
+    expect(await centsOf(a)).toBe(500);
+  });
+
+  it('spends once, as a write with a purpose, if only its first attempt has repeated a rejected call', async () => {
+    const { a, other, attempt } = newHotel();
+    const spend = (session: Session<Hotel>) =>
+      session.wallet.update(a, { cents: { spend: 5 } }, { purpose: 'tea' });
+    const first = attempt();
+    await expect(spend(first)).rejects.toMatchObject({ code: 'insufficient_escrow' });
+    await other.wallet.update(a, { cents: { increment: 20 } });
+    await spend(first);
+    await spend(attempt());
+    expect((await other.wallet.read(a, level)).value?.cents.value).toBe(15);
+  });
 });
 
 function spyOnWarnings() {
@@ -281,7 +323,7 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
   const units = (id: string) => [{ type: 'wallet', id, field: 'cents', by: 1 }];
   type Mistake = (
     tx: Transaction<Hotel>,
-    context: { session: Session<Hotel>; key: string; b: string },
+    context: Pick<ReturnType<typeof newHotel>, 'atoll' | 'key' | 'b'> & { session: Session<Hotel> },
   ) => unknown;
 
   it.each<[string, string, Mistake]>([
@@ -336,6 +378,23 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
       (_tx, { session, b }) =>
         session.take('tea', units(b), { work: () => Promise.resolve(), isRejection: () => true }),
     ],
+    [
+      'a retry of the session, which would collect its writes again',
+      'invalid_request',
+      (tx, { session, b }) => session.retry('count', () => Promise.resolve(tx.account.update(b, one))),
+    ],
+    [
+      'a take without units',
+      'invalid_request',
+      (_tx, { session }) =>
+        session.take('tea', [], { work: () => Promise.resolve(), isRejection: () => true }),
+    ],
+    [
+      'a write of the session inside a transaction of another session',
+      'invalid_request',
+      (_tx, { session, atoll, key, b }) =>
+        atoll.session().transact(key, 'inner', async () => void (await session.account.update(b, one))),
+    ],
     ['a call of a service', 'invalid_request', (_tx, { session }) => session.headersFor('charge')],
   ])('fails the transaction, even if the function catches the error: %s', async (_name, code, mistake) => {
     const { key, a, b, atoll, attempt, centsOf } = newHotel();
@@ -343,7 +402,7 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
       const transaction = session.transact(key, 'book', async (tx) => {
         tx.account.create(a, { cents: 1 });
         await Promise.resolve()
-          .then(() => mistake(tx, { session, key, b }))
+          .then(() => mistake(tx, { session, atoll, key, b }))
           .catch(() => 'ignored');
       });
       await expect(transaction).rejects.toMatchObject({ code, retryable: false });

@@ -81,7 +81,7 @@ export class PositionWarnings {
     };
   }
 
-  /** @returns a function to call if the transaction fails, and its next call will be its retry */
+  /** @returns a function to call if the transaction fails */
   checkTransaction(partitionKey: string, purpose: string): () => void {
     const use = this.useOf([partitionKey, purpose]);
     if (!this.has(use)) {

@@ -44,9 +44,14 @@ interface Step {
 interface Failure {
   readonly step: Step;
   /** The next call with this content takes the step. */
-  readonly content: string | undefined;
+  readonly content?: string | undefined;
   /** The next conditional write takes the step, with any values. */
   readonly isRoundOfLoop?: boolean;
+  /**
+   * The content of a rejected write with a purpose. The next attempt of the request may succeed at its first
+   * call, so a repeat takes the step. Only in the same run: that attempt may skip the work of a failed `take`.
+   */
+  readonly rejectedContent?: string | undefined;
 }
 
 /** After these errors, a handler reads again and retries. How often it does so differs between the attempts of a request. */
@@ -87,21 +92,25 @@ export class RequestSteps {
     const subject = canonicalText(purpose === undefined ? changed : [...changed, purpose]);
     const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
-    const isEqual = ({ content }: Failure) => content !== undefined && content === contentOf(changes);
+    const isEqual = (content: string | undefined) => content !== undefined && content === contentOf(changes);
     // If an update took the name of a rejected create, that create would seem to succeed in the next attempt.
-    const isNextRound = ({ isRoundOfLoop = false, step }: Failure) =>
-      canLoop && isRoundOfLoop && step.run === this.currentRun && (creates || !step.creates);
-    const earlier = this.takeFailed(subject, isEqual) ?? this.takeFailed(subject, isNextRound);
+    const isNextRound = ({ isRoundOfLoop = false, rejectedContent, step }: Failure) =>
+      ((canLoop && isRoundOfLoop) || isEqual(rejectedContent)) &&
+      step.run === this.currentRun &&
+      (creates || !step.creates);
+    const earlier =
+      this.takeFailed(subject, ({ content }) => isEqual(content)) ?? this.takeFailed(subject, isNextRound);
     const step = earlier ?? { ...this.newStep(subject), creates };
     return {
       name: step.name,
       failed: (error) => {
         forget?.();
-        if (!(error instanceof AtollError)) return;
-        const canSucceedLater = isTransient(error);
-        const isRoundOfLoop = canLoop && loopCodes.has(error.code);
-        if (canSucceedLater || isRoundOfLoop)
-          this.addFailure({ step, isRoundOfLoop, content: canSucceedLater ? contentOf(changes) : undefined });
+        const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
+        if (error instanceof AtollError && isTransient(error))
+          this.addFailure({ step, isRoundOfLoop, content: contentOf(changes) });
+        else if (purpose !== undefined)
+          this.addFailure({ step, isRoundOfLoop, rejectedContent: contentOf(changes) });
+        else if (isRoundOfLoop) this.addFailure({ step, isRoundOfLoop });
       },
     };
   }
@@ -113,7 +122,7 @@ export class RequestSteps {
     return {
       name: step.name,
       failed: (error) => {
-        if (error instanceof AtollError && isTransient(error)) forget?.();
+        forget?.();
         step.failed(error);
       },
     };

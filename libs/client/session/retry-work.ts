@@ -6,11 +6,14 @@ import type { SessionContext } from './session-context.js';
 
 /** See `Session.retry`. */
 export async function retryWork<T>(
-  { steps, failover: { clock } }: SessionContext,
+  context: SessionContext,
   purpose: string,
   work: () => Promise<T>,
   options: { readonly attempts?: number } = {},
 ): Promise<T> {
+  // A second run of the work would add its writes to the transaction again.
+  context.rejectInsideTransaction();
+  const { clock } = context.failover;
   checkText('purpose', purpose);
   if (typeof work !== 'function')
     throw invalidRequest('retry: the work must be a function; pass () => work(), and not its promise');
@@ -22,5 +25,5 @@ export async function retryWork<T>(
     await sleep(clock, backoffMillis(failedRuns, undefined, clock.fraction()));
     return true;
   };
-  return steps.run({ changed: ['retry', purpose], content: '' }, () => work(), shouldRepeat);
+  return context.steps.run({ changed: ['retry', purpose], content: '' }, () => work(), shouldRepeat);
 }

@@ -84,8 +84,10 @@ export interface RunningTransaction {
   fail(error: unknown): never;
 }
 
-/** The transaction function around the calling code, and the request of its session. */
-const transactions = new AsyncLocalStorage<{ readonly request: object; readonly run: RunningTransaction }>();
+/** The transaction functions around the calling code, each with the request of its session. */
+const transactions = new AsyncLocalStorage<
+  readonly { readonly request: object; readonly run: RunningTransaction }[]
+>();
 
 /** The state that the calls of one session share. */
 export class SessionContext {
@@ -151,19 +153,20 @@ export class SessionContext {
 
   /** Runs a transaction function. Inside it, `newId` belongs to the transaction, and the session rejects writes. */
   runInside<T>(run: RunningTransaction, work: () => T): T {
-    return transactions.run({ request: this.request, run }, work);
+    const outer = transactions.getStore()?.filter((entry) => entry.run.isRunning) ?? [];
+    return transactions.run([{ request: this.request, run }, ...outer], work);
   }
 
   private get transaction(): RunningTransaction | undefined {
-    const { request, run } = transactions.getStore() ?? {};
-    return request === this.request && run?.isRunning ? run : undefined;
+    return transactions.getStore()?.find(({ request, run }) => request === this.request && run.isRunning)
+      ?.run;
   }
 
   /** A transaction function can run many times, and only its writes through `tx` take effect once. */
-  private rejectInsideTransaction(): void {
+  rejectInsideTransaction(): void {
     this.transaction?.fail(
       invalidRequest(
-        'a transaction function can run many times, so it cannot write or call a service through the session; write through tx, or do this after the transaction',
+        'a transaction function can run many times, so it cannot write, retry or call a service through the session; write through tx, or do this after the transaction',
       ),
     );
   }

@@ -85,6 +85,7 @@ export async function takeUnits<T>(
   units: readonly Units[],
   steps: UnitSteps<T>,
 ): Promise<T> {
+  context.rejectInsideTransaction();
   checkPurpose(purpose);
   if (!Array.isArray(units)) throw invalidRequest('take: expected an array of units');
   checkSteps('take', steps, ['work', 'isRejection']);
