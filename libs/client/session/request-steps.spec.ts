@@ -23,7 +23,7 @@ const schema = defineAtoll({
   },
 });
 type Shop = Session<typeof schema>;
-const { servers, doors, client, regionOf, everywhere } = useTwoRegions(schema);
+const { servers, client, regionOf, everywhere } = useTwoRegions(schema);
 const steady = { connectMillis: 60_000 };
 const other = () => client('us', steady).session();
 
@@ -113,14 +113,14 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
   it.each(['1', 'all'] as const)(
     'needs the acks %s also if it finds a unique value applied',
     async (acks) => {
-      const { id, attempt } = await newRequest();
-      const users = attempt('response').unique(unique);
-      const create = () => users.create(id, { email: id }, { acks });
-      await fails(create());
-      await doors.eu.close();
-      await expect(create()).rejects.toMatchObject({ code: 'acks_incomplete', retryable: true });
-      await doors.eu.open();
+      const [id, atoll] = [`u:${randomUUID()}`, client('us', steady)];
+      const request = { key: newMutationId('us'), user: 'ada', content: null };
+      const create = () => atoll.session({ request }).unique(unique).create(id, { email: id }, { acks });
       await create();
+      const transact = vi.spyOn(regionOf(atoll, 'us'), 'transact');
+      await create();
+      expect(transact).toHaveBeenCalledExactlyOnceWith([], expect.objectContaining({ acks }));
+      expect(await transact.mock.results[0]?.value).toMatchObject({ replayed: true, confirmed: ['eu'] });
     },
   );
 

@@ -105,6 +105,20 @@ describe('the run of a transaction function', () => {
     expect(outcomes).toMatchObject([{ resultShares: ['a'] }, { resultShares: ['a'] }]);
   });
 
+  it('needs the acks of all regions also if it only finds an earlier attempt', async () => {
+    const { world, send, isolate } = await start();
+    isolate('ap');
+    await world.run(send('us', commit('a')));
+    const retry = () =>
+      world
+        .region('us')
+        .commands.handle({ ...check(), mutationId: 'm' }, { maxWaitMillis: 10_000, acks: 'all' });
+    expect(await world.run(codeOf(retry()))).toBe('acks_incomplete');
+    world.links.healAll();
+    await world.converged();
+    expect(await world.run(codeOf(retry()))).toBe('replayed');
+  });
+
   it('cannot use the mutation id of another kind of command, or of another partition', async () => {
     const { world, send } = await start();
     await world.run(send('us', commit('a')));
