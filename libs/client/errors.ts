@@ -124,14 +124,14 @@ export class OutcomeUnknown extends AtollError {
 }
 
 /**
- * True for a retryable `AtollError`, also inside other errors: as the `cause` of an `HttpException` of Nest,
- * or in an `AggregateError` or a `SuppressedError`.
+ * True for a retryable `AtollError` and for `result_erased`, also inside other errors: as the `cause` of an
+ * `HttpException` of Nest, or in an `AggregateError` or a `SuppressedError`.
  */
 export function mayHaveTakenEffect(thrown: unknown): boolean {
   // The loop also visits the values that it adds, each once.
   const found = new Set([thrown]);
   for (const value of found) {
-    if (value instanceof AtollError && value.retryable) return true;
+    if (value instanceof AtollError && (value.retryable || value.code === 'result_erased')) return true;
     const { cause, errors, error, suppressed } = (value ?? {}) as Record<string, unknown>;
     for (const inner of [cause, errors, error, suppressed].flat()) found.add(inner);
   }

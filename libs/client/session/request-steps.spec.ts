@@ -200,6 +200,30 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
 });
 
 const isRejection = () => false;
+
+describe('a call that a handler repeats after a rejection', { timeout: 60_000 }, () => {
+  const steps = { work: () => Promise.resolve(), compensate: () => Promise.resolve(), isRejection };
+
+  it.each<[string, (session: Shop, unit: Unit) => Promise<unknown>]>([
+    ['a write', ({ item }, { id }) => item.update(id, { units: { spend: 150 } })],
+    ['a take', (session, unit) => session.take('order', [{ ...unit, by: 150 }], steps)],
+    [
+      'a reservation',
+      (session, unit) => session.withReservation('order', { ...unit, by: 150, forMillis: 60_000 }, steps),
+    ],
+  ])('takes effect once, although the retry of the request is not rejected: %s', async (_name, spend) => {
+    const { id, attempt, state, unit } = await newRequest();
+    const handle = (session: Shop) =>
+      spend(session, unit).catch(async () => {
+        await session.item.update(id, { units: { increment: 300 } });
+        await spend(session, unit);
+      });
+    await handle(attempt());
+    await handle(attempt());
+    expect((await state()).taken).toBe(150 - 300);
+  });
+});
+
 type Unit = Awaited<ReturnType<typeof newRequest>>['unit'];
 type Around = (session: Shop, purpose: string, unit: Unit, work: () => Promise<unknown>) => Promise<unknown>;
 

@@ -48,7 +48,7 @@ interface Failure {
   /** The next conditional write takes the step, with any values. */
   readonly isRoundOfLoop?: boolean;
   /**
-   * The content of a rejected write with a purpose. The next attempt of the request may succeed at its first
+   * The content of a rejected write. The next attempt of the request may succeed at its first
    * call, so a repeat takes the step. Only in the same run: that attempt may skip the work of a failed `take`.
    */
   readonly rejectedContent?: string | undefined;
@@ -108,9 +108,7 @@ export class RequestSteps {
         const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
         if (error instanceof AtollError && isTransient(error))
           this.addFailure({ step, isRoundOfLoop, content: contentOf(changes) });
-        else if (purpose !== undefined)
-          this.addFailure({ step, isRoundOfLoop, rejectedContent: contentOf(changes) });
-        else if (isRoundOfLoop) this.addFailure({ step, isRoundOfLoop });
+        else this.addFailure({ step, isRoundOfLoop, rejectedContent: contentOf(changes) });
       },
     };
   }
@@ -133,16 +131,19 @@ export class RequestSteps {
    *
    * `changed` names the step. After a retryable error, the next call with equal `changed` and `content` takes the same step.
    *
-   * @param work gets the name of the step
+   * @param work gets the name of the step, and a function to call if it fails before it has stored anything.
+   *   The next equal call then takes the step too
    * @param shouldRepeat is called after each retryable error, if the request has a key
    */
   async run<T>(
     { changed, content }: { readonly changed: readonly Json[]; readonly content: string },
-    work: (name: string) => Promise<T>,
+    work: (name: string, storedNothing: () => void) => Promise<T>,
     shouldRepeat?: (failedRuns: number) => Promise<boolean>,
   ): Promise<T> {
     const { warnings } = this;
-    const runWork = warnings ? (name: string) => warnings.within(changed, () => work(name)) : work;
+    let hasStored = true;
+    const start = (name: string) => work(name, () => (hasStored = false));
+    const runWork = warnings ? (name: string) => warnings.within(changed, () => start(name)) : start;
     if (!this.hasKey) return runWork('');
     const subject = canonicalText(changed);
     const step = this.takeFailed(subject, (failure) => failure.content === content) ?? this.newStep(subject);
@@ -157,7 +158,7 @@ export class RequestSteps {
       try {
         return await runs.run([run, ...outer], runWork, step.name);
       } catch (error) {
-        if (!mayHaveTakenEffect(error)) throw error;
+        if (hasStored && !mayHaveTakenEffect(error)) throw error;
         if (error instanceof AtollError && error.retryable && (await shouldRepeat?.(count))) continue;
         this.addFailure({ step, content });
         throw error;

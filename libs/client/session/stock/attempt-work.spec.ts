@@ -63,6 +63,7 @@ const always = () => true;
 
 /** What the work throws, and `isRejection`. No row is a declared rejection. */
 const failures: readonly (readonly [string, unknown, (error: never) => unknown])[] = [
+  ['a transaction whose result was erased', final('result_erased'), always],
   ['a bug', new TypeError('x is not a function'), isDeclined],
   ['a provider that is busy with the other attempt', new HttpException('in progress', 409), isDeclined],
   ['an aborted call', AbortSignal.abort().reason, isDeclined],

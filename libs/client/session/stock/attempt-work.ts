@@ -15,7 +15,7 @@ export interface UnitSteps<T> {
    * succeed, such as a declined card. Only then are the units given back. A timeout or "already in progress"
    * proves nothing. Nor does `insufficient_escrow` of an inner `take`, so list all units in one.
    *
-   * It is not called for a `retryable` AtollError, or for an error that contains one.
+   * It is not called for a `retryable` AtollError, for `result_erased`, or for an error that contains one.
    */
   isRejection(error: unknown): boolean | Promise<boolean>;
 }
@@ -55,7 +55,7 @@ async function doubtAbout(error: unknown, steps: UnitSteps<unknown>): Promise<st
   let answer: unknown;
   try {
     if (mayHaveTakenEffect(error))
-      return 'the error of the work contains a retryable AtollError, so isRejection was not called';
+      return 'the error of the work contains an AtollError that can follow a write, so isRejection was not called';
     answer = await steps.isRejection(error);
   } catch (failure) {
     return `isRejection must return true or false, but the check threw: ${messageOf(failure)}`;

@@ -104,8 +104,8 @@ export async function takeUnits<T>(
       };
       return { ...unit, ids, note };
     });
-  return context.steps.run({ changed: ['take', purpose], content: digest }, async (step) => {
-    const taken = await takeParts(context, purpose, partsOf(step));
+  return context.steps.run({ changed: ['take', purpose], content: digest }, async (step, storedNothing) => {
+    const taken = await takeParts(context, purpose, partsOf(step), storedNothing);
     const outcome = await attemptWork(purpose, steps);
     if (outcome.kind === 'done') return outcome.result;
     // Also without a key, lost units are better than units that are sold twice.
@@ -118,17 +118,21 @@ async function takeParts(
   context: SessionContext,
   purpose: string,
   parts: readonly Part[],
+  storedNothing: () => void,
 ): Promise<readonly Taken[]> {
   const [first] = parts;
   if (first === undefined) return [];
   await checkKeyAge(context.failover, first.ids.spend);
 
   const { earlier, silentCount } = await findAny(context, parts.length > 1 ? [first] : [], 'spend');
-  if (silentCount > 0) await checkSoldOut(context, parts);
-  const spent = await spendAll(context, first, parts.slice(1));
+  const soldOut = silentCount > 0 ? await findSoldOut(context, parts) : undefined;
+  const spent = soldOut ? [soldOut] : await spendAll(context, first, parts.slice(1));
   const rejection = rejectionAmong(spent);
   if (rejection?.code === 'mutation_reused') throw otherUnits(purpose, rejection);
-  if (spent[0] instanceof AtollError) throw spent[0];
+  if (spent[0] instanceof AtollError) {
+    storedNothing();
+    throw spent[0];
+  }
   // A partitioned region does not report a retry as replayed. A region that does not respond may have the earlier spend.
   const mayBeRetry =
     earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
@@ -282,9 +286,9 @@ function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Un
  * While a region is down, a request keeps its first units when others are rejected (see `findSpend`). So it takes none if an item is
  * sold out.
  *
- * @throws AtollError `insufficient_escrow`
+ * @returns the error `insufficient_escrow` in that case
  */
-async function checkSoldOut(context: SessionContext, parts: readonly Part[]): Promise<void> {
+async function findSoldOut(context: SessionContext, parts: readonly Part[]): Promise<AtollError | undefined> {
   const types = await context.failover.call((region, signal) => region.types({ signal }));
   const isSoldOut = async ({ type, id, field, by }: Part): Promise<boolean> => {
     const declared = types.find(({ name }) => name === type);
@@ -296,10 +300,9 @@ async function checkSoldOut(context: SessionContext, parts: readonly Part[]): Pr
     return (counter?.value ?? 0) - by < min;
   };
   const part = parts[(await Promise.all(parts.map(isSoldOut))).indexOf(true)];
-  if (part === undefined) return;
-  if ((await findAny(context, parts, 'spend')).earlier !== undefined) return;
+  if (part === undefined || (await findAny(context, parts, 'spend')).earlier !== undefined) return undefined;
   const detail = `${part.field} of ${part.type}/${part.id} has fewer than ${part.by} units left`;
-  throw new AtollError('insufficient_escrow', detail, { retryable: false });
+  return new AtollError('insufficient_escrow', detail, { retryable: false });
 }
 
 /** The first of these writes that an earlier attempt has made. `silentCount`: regions that have not responded. */

@@ -55,8 +55,19 @@ export async function withReservation<T>(
   checkPurpose(purpose);
   checkSteps('withReservation', steps, ['work', 'compensate', 'isRejection']);
   const checked = checkedOptions(units, [...unitNames, 'forMillis']);
-  return context.steps.run({ changed: ['reserve', purpose], content: digestOfUnits(checked) }, (step) =>
-    reserveAndWork(context, new Reservation(context, step, purpose, checked), steps),
+  return context.steps.run(
+    { changed: ['reserve', purpose], content: digestOfUnits(checked) },
+    async (step, storedNothing) => {
+      const reservation = new Reservation(context, step, purpose, checked);
+      // The work of a confirmed reservation runs only for its result.
+      if (await reservation.wasConfirmedBefore())
+        return workAndSettle(context, reservation, undefined, steps);
+      const dot = await reservation.reserve().catch((error: unknown) => {
+        storedNothing();
+        throw error;
+      });
+      return workAndSettle(context, reservation, dot, steps);
+    },
   );
 }
 
@@ -64,14 +75,14 @@ function digestOfUnits({ type, id, field, by }: Units): string {
   return digestOf([type, id, field, String(by)]);
 }
 
-async function reserveAndWork<T>(
+/** @param dot that of the reservation; `undefined` if an earlier attempt has confirmed it */
+async function workAndSettle<T>(
   context: SessionContext,
   reservation: Reservation,
+  dot: string | undefined,
   steps: ReservationSteps<T>,
 ): Promise<ReservationOutcome<T>> {
   const { purpose } = reservation;
-  // `undefined` if an earlier attempt has confirmed. The work then runs only for its result.
-  const dot = (await reservation.wasConfirmedBefore()) ? undefined : await reservation.reserve();
   const outcome = await attemptWork(purpose, steps);
   if (outcome.kind !== 'done') {
     if (dot === undefined) throw outcome.error;

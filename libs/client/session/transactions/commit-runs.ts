@@ -45,7 +45,7 @@ export async function commitRuns(context: SessionContext, runs: Runs): Promise<s
     const run = await runs.run();
     const response = await sendRun(context, runs, run);
     if (!(response instanceof AtollError)) {
-      if (response?.replayed) return response.result;
+      if (response.replayed) return response.result;
       if ('error' in run) throw run.error;
       return run.result;
     }
@@ -58,28 +58,26 @@ export async function commitRuns(context: SessionContext, runs: Runs): Promise<s
 }
 
 /**
- * @returns the error if the run has a conflict; `undefined` if there was nothing to ask the leader
+ * @returns the error if the run has a conflict
  * @throws AtollError any other error
  */
 async function sendRun(
   context: SessionContext,
   { partitionKey, mutationId, options: { note, ...options }, isConflictAt = isPathOfRead }: Runs,
   run: Run,
-): Promise<TransactionResult | AtollError | undefined> {
+): Promise<TransactionResult | AtollError> {
   const send = (changes: readonly EncodedChange[], sent: Omit<TransactionRun, 'partitionKey'>) =>
     context.write(changes, { ...options, isIndependent: changes.length === 0 }, (region, call) =>
       region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
     );
   const { reads } = run;
   const { changes = [], result = '' } = 'error' in run ? {} : run;
-  const isEmpty = changes.length + reads.length === 0;
-  if (isEmpty && !context.canBeRetried) return undefined;
   try {
     return await send(changes, { reads, result });
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     if (isConflict(error, isConflictAt)) return error;
-    if (error.retryable || isEmpty || !context.canBeRetried) throw error;
+    if (error.retryable || changes.length + reads.length === 0) throw error;
     // A region rejects an invalid request before the leader can look for an earlier attempt.
     const found = await send([], { reads: [], result: '' });
     if (found.replayed) return found;
