@@ -16,7 +16,9 @@ export function warnOncePerCallSite(code: string, message: string): void {
   process.emitWarning(message, { type: 'AtollWarning', code, ...(site && { detail: `    at ${site}` }) });
 }
 
-/** `file:line:column` of the innermost frame that belongs neither to the client, nor to Node or a dependency. */
+/**
+ * `file:line:column` of the innermost frame that belongs neither to the client, nor to Node or a dependency.
+ */
 function findCallSite(): string | undefined {
   const { stackTraceLimit } = Error;
   // `Reflect.set` does not throw if `Error` is frozen.

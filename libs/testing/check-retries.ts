@@ -12,16 +12,23 @@ import { findDifferences } from './find-differences.js';
 
 /** The options of `checkRetries`. */
 export interface RetryCheck {
-  /** Writes the data that the request needs, and resets your fakes of other systems. It runs after each reset of the regions. */
+  /**
+   * Writes the data that the request needs, and resets your fakes of other systems. It runs after each reset
+   * of the regions.
+   */
   readonly setUp?: () => unknown;
   /**
-   * Makes one attempt of the request, with this idempotency key. It must end when the handler has ended. Its result is compared
-   * as JSON; of a `Response`, the status and the body. Also return other effects, such as the payments of a fake provider.
+   * Makes one attempt of the request, with this idempotency key. It must end when the handler has ended. Its
+   * result is compared as JSON; of a `Response`, the status and the body. Also return other effects, such as
+   * the payments of a fake provider.
    */
   readonly request: (key: string) => unknown;
 }
 
-/** A retry did not give the result of one run, or `checkRetries` could not test the request. The message says why. */
+/**
+ * A retry did not give the result of one run, or `checkRetries` could not test the request. The message says
+ * why.
+ */
 export class RetryCheckFailed extends Error {
   override readonly name = 'RetryCheckFailed';
 }
@@ -170,7 +177,10 @@ async function readEntities(region: RegionClient): Promise<Json | undefined> {
   return jsonOf(types, ['escrowHere']);
 }
 
-/** The named events of these writes, by entity. They are sorted, because concurrent writes have no fixed order. */
+/**
+ * The named events of these writes, by entity. They are sorted, because concurrent writes have no fixed
+ * order.
+ */
 async function readEvents(region: RegionClient, writes: readonly WatchedWrite[]): Promise<Json> {
   const ids = new Set(writes.map(({ mutationId }) => mutationId));
   const changes = writes.flatMap((write) => write.changes);

@@ -8,8 +8,9 @@ type Value = Json | undefined;
 const shownLengthMax = 200;
 
 /**
- * Describes how a value differs from samples of it, a line for each place. It ignores what differs between the samples, such as
- * times and random ids, but not the number of such items: a second entity with a random id is a difference.
+ * Describes how a value differs from samples of it, a line for each place. It ignores what differs between
+ * the samples, such as times and random ids, but not the number of such items: a second entity with a random
+ * id is a difference.
  */
 export function findDifferences(path: string, samples: readonly Value[], actual: Value): readonly string[] {
   const [first] = samples;
@@ -60,7 +61,10 @@ export function findDifferences(path: string, samples: readonly Value[], actual:
   return [...differences, ...inColumns];
 }
 
-/** Items with random keys cannot be paired between runs. So this lists the values that they have in each property, sorted. */
+/**
+ * Items with random keys cannot be paired between runs. So this lists the values that they have in each
+ * property, sorted.
+ */
 function columnsOf(items: JsonObject, constantKeys: readonly string[]): ReadonlyMap<string, readonly Json[]> {
   const columns = new Map<string, Json[]>();
   const add = (name: string, value: Json): void => {

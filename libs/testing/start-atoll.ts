@@ -95,15 +95,17 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
    */
   reset(): Promise<void>;
   /**
-   * Checks that a request is safe to repeat. It runs the request twice without a fault. Then, for each write, it stores that write
-   * without a response, fails all later ones, and retries the request. The retry must end with the same entities, named events and
-   * result. What differs between the runs without a fault is ignored, and so is `replayed`.
+   * Checks that a request is safe to repeat. It runs the request twice without a fault. Then, for each write,
+   * it stores that write without a response, fails all later ones, and retries the request. The retry must
+   * end with the same entities, named events and result. What differs between the runs without a fault is
+   * ignored, and so is `replayed`.
    *
-   * Each run begins with `reset()`. Each failed attempt takes the `timeoutMillis` of your client, so set it to about 200. Needs regions
-   * in memory.
+   * Each run begins with `reset()`. Each failed attempt takes the `timeoutMillis` of your client, so set it
+   * to about 200. Needs regions in memory.
    *
    * @returns a description of each write that it has checked
-   * @throws RetryCheckFailed with the write and the difference; also if the request stores nothing, or does not use the key
+   * @throws RetryCheckFailed with the write and the difference; also if the request stores nothing, or does
+   *   not use the key
    */
   checkRetries(check: RetryCheck): Promise<readonly string[]>;
 }

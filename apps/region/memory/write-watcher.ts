@@ -13,9 +13,11 @@ interface Watch {
 }
 
 /**
- * Lists the writes that clients send to any region, and can lose the response to one of them. The test kit checks retries with it.
+ * Lists the writes that clients send to any region, and can lose the response to one of them. The test kit
+ * checks retries with it.
  *
- * It sits before the engine, where each change of a batch is a command of its own, whatever protocol has carried it.
+ * It sits before the engine, where each change of a batch is a command of its own, whatever protocol has
+ * carried it.
  */
 export class WriteWatcher {
   private watch: Watch | undefined;
@@ -40,7 +42,8 @@ async function handleWatched(
   command: Command,
   execute: () => Promise<WriteOutcome>,
 ): Promise<WriteOutcome> {
-  // A region can reject the chosen write, for example for missing units. The attempt then continues, until another accepts it.
+  // A region can reject the chosen write, for example for missing units. The attempt then continues, until
+  // another accepts it.
   while (watch.chosen) await watch.chosen;
   if (watch.isLost) throw noResponse();
   const { writes, toLose } = watch;
@@ -74,7 +77,10 @@ function describe(command: Command, position: number): WatchedWrite {
   return { position, mutationId: command.mutationId ?? null, changes, outcome: 'rejected' };
 }
 
-/** Unlike after `unavailable`, a client does not avoid the region afterwards. So each run of the check uses the same one. */
+/**
+ * Unlike after `unavailable`, a client does not avoid the region afterwards. So each run of the check uses
+ * the same one.
+ */
 function noResponse(): OperatingError {
   return new OperatingError('deadline_exceeded', 'checkRetries fails this attempt. The write may be stored.');
 }

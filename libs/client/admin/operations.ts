@@ -202,7 +202,10 @@ export async function* publishType(
   }
 }
 
-/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. Calls with the same `mutationId` erase it once. */
+/**
+ * Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains.
+ * Calls with the same `mutationId` erase it once.
+ */
 export function eraseEntity(
   region: AdminClient,
   request: Decided<RequestOf<'EraseEntity'>>,

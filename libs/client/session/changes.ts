@@ -52,8 +52,9 @@ export interface Note {
 
 export interface Purpose {
   /**
-   * Distinguishes the write from others of the same request to the same fields, for example `refund 17`. Each attempt of the
-   * request must give the same purpose. Without it, the order of these writes identifies them. It is not stored.
+   * Distinguishes the write from others of the same request to the same fields, for example `refund 17`. Each
+   * attempt of the request must give the same purpose. Without it, the order of these writes identifies them.
+   * It is not stored.
    */
   readonly purpose?: string | undefined;
 }

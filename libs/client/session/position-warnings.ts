@@ -14,7 +14,10 @@ interface Run {
   hasEnded: boolean;
 }
 
-/** Two such operations with equal arguments have twice the effect of one. So a region cannot notice that one has the id of another. */
+/**
+ * Two such operations with equal arguments have twice the effect of one. So a region cannot notice that one
+ * has the id of another.
+ */
 const relativeOperators: ReadonlySet<unknown> = new Set([
   ...['increment', 'spend', 'refund', 'splice'],
   ...['reserve', 'transfer'],
@@ -27,15 +30,18 @@ const guide = 'See "Handlers that are safe to repeat" in docs/guides/writing.md.
 
 /** The runs around the calling code, innermost first. */
 const runs = new AsyncLocalStorage<readonly Run[]>();
-/** The sessions of a request share their uses: a list of one deployment can decide the calls of `newId` in another. */
+/**
+ * The sessions of a request share their uses: a list of one deployment can decide the calls of `newId` in
+ * another.
+ */
 const usesOfRequests = new WeakMap<object, Map<string, Run | undefined>>();
 
 /**
- * Warns if only the order of two steps of a request distinguishes them. A retry that skips one, or makes them in another order,
- * then gives one the id of the other.
+ * Warns if only the order of two steps of a request distinguishes them. A retry that skips one, or makes them
+ * in another order, then gives one the id of the other.
  *
- * It does not use the names of the steps, so it also works without an idempotency key. A call that has failed does not count,
- * because the handler may repeat it.
+ * It does not use the names of the steps, so it also works without an idempotency key. A call that has failed
+ * does not count, because the handler may repeat it.
  */
 export class PositionWarnings {
   /** What the request has done, each with the run that did it. */

@@ -151,7 +151,10 @@ export class SessionContext {
     return this.sender?.ids;
   }
 
-  /** Runs a transaction function. Inside it, `newId` belongs to the transaction, and the session rejects writes. */
+  /**
+   * Runs a transaction function. Inside it, `newId` belongs to the transaction, and the session rejects
+   * writes.
+   */
   runInside<T>(run: RunningTransaction, work: () => T): T {
     const outer = transactions.getStore()?.filter((entry) => entry.run.isRunning) ?? [];
     return transactions.run([{ request: this.request, run }, ...outer], work);

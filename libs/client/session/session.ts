@@ -89,7 +89,8 @@ interface SessionApi<S> {
    * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the calls.
    * The sender of the request can compute them, so do not use them as secrets. Without a key, they are random.
    *
-   * @param purpose distinguishes calls that a retry can skip or make in another order, for example in a loop over a query
+   * @param purpose distinguishes calls that a retry can skip or make in another order, for example in a loop
+   *   over a query
    */
   newId(purpose?: string): string;
   /**
@@ -120,9 +121,9 @@ interface SessionApi<S> {
    */
   batch(changes: readonly BatchChange<S>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
   /**
-   * Runs a function as a serializable transaction over up to 100 entities of strong types with one partition key. If
-   * an entity that it has read through `tx` changes before the commit, the function runs again. So it must
-   * have no other effects, and a write through the session inside it fails.
+   * Runs a function as a serializable transaction over up to 100 entities of strong types with one partition
+   * key. If an entity that it has read through `tx` changes before the commit, the function runs again. So it
+   * must have no other effects, and a write through the session inside it fails.
    *
    * A retried request gets the result of the run that has written, whatever the function decides now. A run
    * that throws or writes nothing is checked too, but stores nothing, so its retry decides again.
@@ -140,8 +141,8 @@ interface SessionApi<S> {
     options?: TransactionOptions,
   ): Promise<AsJson<T>>;
   /**
-   * Changes up to 100 entities atomically, without reading them. They must have strong types, and share a partition key. A retried request must
-   * list them in the same order.
+   * Changes up to 100 entities atomically, without reading them. They must have strong types, and share a
+   * partition key. A retried request must list them in the same order.
    *
    * @returns one result per change, in the same order
    * @throws AtollError `cross_partition`, `duplicate_entity`, and the errors of a single change

@@ -35,7 +35,10 @@ export type WriteChoice = string | number;
 
 /** The faults with which the test kit checks retries. */
 export interface WriteControls {
-  /** Begins a list of the writes of clients. The write `toLose` is stored without a response, and all later ones fail. */
+  /**
+   * Begins a list of the writes of clients. The write `toLose` is stored without a response, and all later
+   * ones fail.
+   */
   watchWrites(toLose?: WriteChoice): Promise<void>;
   /** Ends that fault, and returns the list. */
   stopWatching(): Promise<readonly WatchedWrite[]>;

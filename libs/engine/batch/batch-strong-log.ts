@@ -140,7 +140,10 @@ export class BatchStrongLog {
     return undefined;
   }
 
-  /** @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it can */
+  /**
+   * @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it
+   * can
+   */
   checkLeader(key: string, kind?: PreparedCommand['kind']): OperatingError | undefined {
     const { committed, context } = this;
     const error = this.checkServing();

@@ -108,7 +108,8 @@ export class CommandDecider {
   }
 
   /**
-   * The events of a stored command, which have consecutive numbers. An event that was compacted is `undefined`.
+   * The events of a stored command, which have consecutive numbers. An event that was compacted is
+   * `undefined`.
    *
    * @param dot that of its first event
    * @throws OperatingError

@@ -3,8 +3,8 @@
  * attempts of one request race in different regions.
  *
  * A function reads some of five shifts. If more than one of them exists, it deletes one. Otherwise it creates
- * or rewrites others, or throws. So two functions often write what the other has only read (write skew), and a
- * retry decides differently from its first attempt.
+ * or rewrites others, or throws. So two functions often write what the other has only read (write skew), and
+ * a retry decides differently from its first attempt.
  */
 import { AtollError, type AtollClient, type Transaction } from '@atoll/client';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
@@ -163,7 +163,9 @@ export class TransactionFunctions {
     else if (keysOf(last) !== keysOf(runs[shown]!)) world.tally('transaction replayed after other writes');
   }
 
-  /** Executes the committed runs one after another, in the order of the log, and compares what they have read. */
+  /**
+   * Executes the committed runs one after another, in the order of the log, and compares what they have read.
+   */
   checkEnd(database: MemoryDatabase): void {
     const { world, runs, outcomes } = this;
     const groups = [...Map.groupBy(decidedEvents(database), ({ metadata }) => Number(metadata?.['run']))];
