@@ -69,7 +69,7 @@ export class AtollSessions<S = unknown> {
    * @param request the HTTP request, or the metadata of the gRPC call
    */
   async resolve(request: object): Promise<Session<S>> {
-    return (await this.scopeOf(request, 'resolve').chosenSession()) as Session<S>;
+    return (await this.requireScopeOf(request, 'resolve').chosenSession()) as Session<S>;
   }
 
   /**
@@ -82,7 +82,7 @@ export class AtollSessions<S = unknown> {
   setBodyDigest(request: object, digest: string): void {
     if (typeof digest !== 'string' || digest === '')
       throw new TypeError("setBodyDigest() needs a string that is not empty, such as hash.digest('hex')");
-    this.scopeOf(request, 'setBodyDigest').setBodyDigest(digest);
+    this.requireScopeOf(request, 'setBodyDigest').setBodyDigest(digest);
   }
 
   /**
@@ -116,7 +116,7 @@ export class AtollSessions<S = unknown> {
     }
   }
 
-  private scopeOf(request: object, method: string): RequestScope {
+  private requireScopeOf(request: object, method: string): RequestScope {
     const scope = scopeOfRequest(request);
     if (scope?.deployments !== this.deployments)
       throw new TypeError(

@@ -93,7 +93,8 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     };
     const engine = buildRegion(ports, config);
     ({ handlers } = engine.process);
-    const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine: watched(engine, writes) });
+    const watched = watchWrites(engine, writes);
+    const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine: watched });
     const app = await createApplication(root, { region, usesTls: false, log: host.log });
     const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };
     await listen(app, settings, new ReplicatorStrategy(replicator));
@@ -113,7 +114,7 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
 }
 
 /** The engine for the API. The engine's own commands, such as transfers of units, do not pass the watcher. */
-function watched(engine: Region, writes: WriteWatcher): Region {
+function watchWrites(engine: Region, writes: WriteWatcher): Region {
   const { commands } = engine.process;
   const handle: typeof commands.handle = (command, ...rest) =>
     writes.handle(command, () => commands.handle(command, ...rest));

@@ -126,15 +126,16 @@ export class SessionContext {
     this.firstToken = this.tokens.all;
     this.traceparent = traceparent;
     this.identify = lateSender?.identify;
-    this.request = lateSender?.request ?? this;
+    const owner: StepOwner = lateSender ?? { request: {} };
+    this.request = owner.request;
     if (!lateSender)
       this.sender = {
         user: userIdOf(user),
         ids: request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content'])),
       };
     this.canBeRetried = lateSender?.hasKey ?? this.ids !== undefined;
-    const owner = lateSender ?? (request ? { request: {} } : undefined);
-    const warnings = owner && new PositionWarnings(owner.request, lateSender?.deployment);
+    const warnings =
+      lateSender || request ? new PositionWarnings(owner.request, owner.deployment) : undefined;
     this.steps = new RequestSteps(this.canBeRetried, owner, warnings);
   }
 
