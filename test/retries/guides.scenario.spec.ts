@@ -17,6 +17,7 @@ import { freePort } from '../api/free-port.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { codeBlocksOf, type CodeBlock } from '../docs/code-blocks.js';
 import { guideFiles } from '../docs/guide-files.js';
+import { sized } from '../scenario-size.js';
 import { forbidWarnings, post, useRegions, write } from './use-regions.js';
 
 /* Runs each snippet of the guides that writes, as it is written there, as the handler of a request. */
@@ -77,7 +78,10 @@ it('has a set-up for each guide with a handler', () => {
   expect(guides.filter((guide) => blocksOf(guide).some(isHandler))).toEqual(Object.keys(setUps));
 });
 
-describe.each(Object.entries(setUps))('a snippet of %s.md is safe to repeat', (guide, setUp) => {
+/** Each guide starts its own regions, and each run of a snippet resets them. */
+const checkedGuides = sized({ short: ['stock-and-payments'], full: Object.keys(setUps) });
+
+describe.each(checkedGuides)('a snippet of %s.md is safe to repeat', (guide) => {
   const regions = useRegions(schemaOf(guide));
 
   it.each(blocksOf(guide).filter(isHandler))('in line $line', async ({ code }) => {
@@ -90,7 +94,7 @@ describe.each(Object.entries(setUps))('a snippet of %s.md is safe to repeat', (g
     await regions.atoll.checkRetries({
       async setUp() {
         payments.clear();
-        await setUp(regions.atoll, code);
+        await setUps[guide]!(regions.atoll, code);
       },
       async request(key) {
         const session = sessionOf(client, key);
@@ -128,7 +132,7 @@ async function startApp(metadata: nest.ModuleMetadata, transports: readonly obje
   return app;
 }
 
-describe('the tutorial', () => {
+describe('the tutorial', { tags: 'long' }, () => {
   const load = guideFiles('../start', packages);
   const regions = useRegions(schemaOf('../start', 'src/atoll.config.ts'));
 
@@ -147,7 +151,7 @@ describe('the tutorial', () => {
 describe.each([
   ['modelling', 'dynamo-cart', 'putItem', ['42', 'tea', 2]],
   ['data-residency', 'directory', 'signUp', ['acme', 'europe']],
-])('a function of %s.md is safe to repeat', (guide, file, name, given) => {
+])('a function of %s.md is safe to repeat', { tags: 'long' }, (guide, file, name, given) => {
   const regions = useRegions(
     guide === 'modelling'
       ? `${schemaOf(guide, `${file}.ts`)}\nexport default schema;`
