@@ -193,7 +193,8 @@ it("continues the sender's session in the consumer", async () => {
   expect(run.mock.calls[0]![0].token).toBe(token);
 });
 
-it('adds two items for two equal mutations, and none for their retry', async () => {
+it('adds two items for two equal mutations, and none for their retry, without a warning', async () => {
+  using warn = vi.spyOn(process, 'emitWarning');
   const add = 'add(cart: "graphql", sku: "tea")';
   const send = () => post(carts, '/graphql', 'first', { query: `mutation { a: ${add} b: ${add} }` });
   for (const { body, headers } of [await send(), await send()]) {
@@ -201,6 +202,7 @@ it('adds two items for two equal mutations, and none for their retry', async () 
     expect(headers.has('atoll-session')).toBe(true);
   }
   expect(await cartOf('graphql')).toMatchObject({ lines: { tea: 2 } });
+  expect(warn.mock.calls).toEqual([]);
 });
 
 it('lets another origin send both headers, and read the token', async () => {
