@@ -106,6 +106,12 @@ describe('the purpose of a write', { timeout: 60_000 }, () => {
     });
   });
 
+  it('must not be an object in newId either', () => {
+    expect(() => sessionOf().newId({ purpose: 'copy' } as never)).toThrow(
+      'purpose: expected a non-empty string',
+    );
+  });
+
   it('is not needed for different keys of a nested map', async () => {
     const [id, key] = [newId(), newMutationId('us')];
     for (const days of [['mon'], ['tue', 'mon']]) {

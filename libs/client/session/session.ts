@@ -1,5 +1,6 @@
 import type { Atoll, EntitySchema, EntityValue, OperationOf } from '@atoll/schema';
 import { batch, type BatchOutcome } from './batch.js';
+import { checkText } from './check-arguments.js';
 import {
   transact,
   type AnyChange,
@@ -52,7 +53,10 @@ type TransactionNamesOf<S> = string extends NamesOf<S> ? NamesOf<S> : StrongName
 
 /** The members of `tx` besides its entity types. */
 interface TransactionApi<S> {
-  /** A UUID for a new entity. Each run of the function gets the same ids, in the order of the calls. */
+  /**
+   * A UUID for a new entity. Each run of the function gets the same ids, in the order of the calls.
+   * Put the partition key before it: `acme:${tx.newId()}`.
+   */
   newId(purpose?: string): string;
   /** The entities of a type by its name. `tx.entities('room')` is the same as `tx.room`. */
   entities<T extends TransactionNamesOf<S>>(type: T): TransactionEntities<EntitiesOf<S>[T]>;
@@ -245,7 +249,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     get token() {
       return context.tokens.all;
     },
-    newId: (purpose = '') => context.newId(purpose),
+    newId: (purpose = '') => context.newId(checkedIdPurpose(purpose)),
     headersFor: (purpose) => context.headersFor(purpose),
     addToken: (token, sent) => context.header.add(String(token ?? ''), sent?.['atoll-session']),
     entities: (type) => entitiesOf(type) as never,
@@ -273,7 +277,7 @@ async function transactInAnyForm(context: SessionContext, given: readonly unknow
     );
   const txOf = (open: OpenTransaction) =>
     withEntityTypes({
-      newId: (name = '') => open.newId(name),
+      newId: (name = '') => open.newId(checkedIdPurpose(name)),
       entities: (type: string) => open.entities(type),
     });
   return transactFunction(context, { partitionKey, purpose, work: (open) => work(txOf(open)), options });
@@ -288,4 +292,10 @@ function withEntityTypes<Api extends { entities(type: string): unknown }>(api: A
       return name === 'then' ? undefined : api.entities(name);
     },
   });
+}
+
+/** An object, such as the entity of a loop, can differ in a retry, which would then get another id. */
+function checkedIdPurpose(purpose: string): string {
+  if (purpose !== '') checkText('purpose', purpose);
+  return purpose;
 }

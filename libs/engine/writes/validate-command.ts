@@ -98,7 +98,7 @@ function checkRun(run: TransactionRun, written: readonly CommandPart[], types: E
     const key = partitionKeyOf(entity, types, path);
     if (key === run.partitionKey) continue;
     const detail = `the transaction has the partition key "${run.partitionKey}", but ${entityKey(entity)} has "${key}"`;
-    throw rejection('cross_partition', path, detail);
+    throw rejection('cross_partition', path, `${detail}; \`partitionBy\` takes the key from the id`);
   }
 }
 
@@ -133,7 +133,8 @@ function partitionKeyOf({ type: name, id }: EntityRef, types: EntityTypes, path:
   if (!type) throw rejection('unknown_type', path, `there is no entity type ${name}`);
   if (type.consistency !== 'strong')
     throw rejection('cross_partition', path, `${name} is not declared strong`);
-  if (!type.partitionBy) throw rejection('cross_partition', path, `${name} declares no partition key`);
+  if (!type.partitionBy)
+    throw rejection('cross_partition', path, `${name} declares no partition key; add \`partitionBy\``);
   return partitionKey(type.partitionBy, id);
 }
 
