@@ -421,6 +421,19 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
     expect(await centsOf(a)).toBeUndefined();
   });
 
+  it('gives a warning if it is a strong read through the session, which the commit does not check', async () => {
+    const { key, a, attempt } = newHotel();
+    const [session, warn] = [attempt(), spyOnWarnings()];
+    await session.account.read(a, level);
+    await session.transact(key, 'book', async (tx) => {
+      await Promise.all([tx.account.read(a), session.cart.read(a)]);
+      expect(warn).not.toHaveBeenCalled();
+      await session.account.read(a, level);
+      await session.account.readMany([a], level);
+    });
+    expect(warn.mock.calls.map(([message]) => String(message).includes('through tx'))).toEqual([true, true]);
+  });
+
   it('rejects invalid arguments before the function runs, and tx after it has returned', async () => {
     const { key, a, atoll, attempt, transact } = newHotel();
     const work = vi.fn<Work>();

@@ -306,6 +306,7 @@ export class Entities<E> implements EntityApi<E> {
     const { context, type } = this;
     const readOne = async (given: AnyInclude): Promise<Read<E>> => {
       const { select, ...options } = checkedOptions(given, readNames);
+      context.warnIfUnchecked(options.consistency);
       const { result, syncing } = await context.send(type, options, (region, call) =>
         region.read({ type, id }, { ...call, select }),
       );
@@ -317,7 +318,11 @@ export class Entities<E> implements EntityApi<E> {
 
   readMany<Result>(ids: readonly string[], options: unknown = {}): Promise<Result> {
     const { context, type } = this;
-    const readAll = (given: AnyInclude) => readEntities(context, type, ids, checkedOptions(given, readNames));
+    const readAll = (given: AnyInclude) => {
+      const checked = checkedOptions(given, readNames);
+      context.warnIfUnchecked(checked.consistency);
+      return readEntities(context, type, ids, checked);
+    };
     return readIncluding(context, type, options as AnyInclude, readAll, (reads) => reads) as Promise<Result>;
   }
 

@@ -17,6 +17,7 @@ import { RequestSteps, type StepOwner } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
 import { traceparentOfCall, traceRetry } from '../tracing.js';
+import { warnOncePerCallSite } from '../warn-once.js';
 
 /** The connections and state that all sessions of one client share. */
 export interface ClientContext {
@@ -172,6 +173,15 @@ export class SessionContext {
       invalidRequest(
         'a transaction function can run many times, so it cannot write, retry or call a service through the session; write through tx, or do this after the transaction',
       ),
+    );
+  }
+
+  /** Call it for each read by id that the application makes through the session. */
+  warnIfUnchecked(consistency: string | undefined): void {
+    if (consistency !== 'strong' || !this.transaction) return;
+    warnOncePerCallSite(
+      'ATOLL_UNCHECKED_READ',
+      'A transaction function reads at the level strong through the session. The commit does not check that read. Read through tx instead.',
     );
   }
 

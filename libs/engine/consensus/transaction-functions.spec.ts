@@ -1,7 +1,9 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { OperatingError } from '@atoll/core/errors.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { BatchStrongLog } from '../batch/batch-strong-log.js';
 import { checkOf, type Command, type TransactionRun, type WriteOutcome } from '../ports/commands.js';
 
 const types = new Map([['room', { ...strongType('room'), partitionBy: { idBefore: ':' } }]]);
@@ -95,6 +97,16 @@ describe('the run of a transaction function', () => {
 
   it('finds an attempt of the previous leader, although it writes another entity', async () => {
     const { world, send, isolate } = await start();
+    // The tasks that would apply the attempt fail for a while, so eu serves without its record.
+    const { applyDecided } = BatchStrongLog.prototype;
+    const failing = vi.spyOn(BatchStrongLog.prototype, 'applyDecided').mockImplementation(function (
+      this: BatchStrongLog,
+    ) {
+      if (!this.checkServing()) throw new OperatingError('internal', 'the database rejects the batch');
+      applyDecided.call(this);
+    });
+    onTestFinished(() => failing.mockRestore());
+    world.clock.after(500, () => failing.mockRestore());
     const stored = world.storedOf('eu', 'us', 'room', 'h:a');
     void codeOf(send('us', commit('a')));
     await world.clock.until(() => world.storedOf('eu', 'us', 'room', 'h:a') > stored, 'eu has the attempt');
