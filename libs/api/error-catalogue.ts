@@ -258,7 +258,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'The mutation id is malformed',
     meaning:
       'A mutation id has 1 to 200 printable ASCII characters without spaces. The recommended form is `<region>.<uuid version 7>`; the time in such an id must not be in the future.',
-    whatToDo: 'Send an id of the recommended form.',
+    whatToDo:
+      'Send an id of the recommended form. If its time is in the future, correct the clock of the client.',
   },
   invalid_session: {
     httpStatus: 400,

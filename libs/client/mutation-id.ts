@@ -5,5 +5,6 @@ import { v7 } from 'uuid';
  * region. Unlike with other keys, a retry that comes too late fails with `mutation_expired`, instead of writing again.
  */
 export function newMutationId(region: string): string {
-  return `${region}.${v7()}`;
+  // Without `msecs`, `v7` remembers its highest time. One wrong date would then be in all later ids of the process.
+  return `${region}.${v7({ msecs: Date.now() })}`;
 }

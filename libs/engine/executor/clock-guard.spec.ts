@@ -4,6 +4,7 @@ import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { LogUnavailable, type EventLog } from '../ports/event-log.js';
+import { timingDefault } from '../ports/limits.js';
 import { ClockGuard } from './clock-guard.js';
 
 const wait = { maxWaitMillis: 5_000 };
@@ -34,6 +35,14 @@ describe('a region with a wrong wall clock', () => {
       world.setSkew('eu', 0);
       await write(world, 'eu');
     }
+  });
+
+  it('accepts new mutation ids after its clock was days ahead during a cleanup', async () => {
+    const world = await acquainted();
+    world.setSkew('eu', 48 * hour);
+    await world.clock.advance(2 * timingDefault.mutationLogCleanMillis);
+    world.setSkew('eu', 0);
+    await expect(write(world, 'eu')).resolves.toBeDefined();
   });
 
   it('reports its offset to each other clock', async () => {

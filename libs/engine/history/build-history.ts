@@ -16,7 +16,7 @@ export type History = ReturnType<typeof buildHistory>;
 export function buildHistory(
   context: RegionContext,
   {
-    owned: { ownedShards, horizon },
+    owned: { clockGuard, ownedShards, horizon },
     memory: { entities },
     replication: { stable, peerTracker },
     entityLog,
@@ -27,7 +27,7 @@ export function buildHistory(
     readonly entityLog: EntityLog;
   },
 ) {
-  const cleaner = new MutationLogCleaner(context, { ownedShards, peerTracker, horizon });
+  const cleaner = new MutationLogCleaner(context, { ownedShards, peerTracker, horizon, clockGuard });
   const checkpoints = new EntityCheckpoints(context, { entityLog, ownedShards, entities, stable });
   const runnable: Runnable = {
     start() {

@@ -1,3 +1,4 @@
+import type { ClockGuard } from '../executor/clock-guard.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
@@ -8,6 +9,7 @@ export interface MutationLogCleanerParts {
   readonly ownedShards: OwnedShards;
   readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>;
   readonly horizon: MutationHorizon;
+  readonly clockGuard: Pick<ClockGuard, 'reading'>;
 }
 
 /**
@@ -38,12 +40,13 @@ export class MutationLogCleaner {
   }
 
   private async clean(): Promise<void> {
-    const { log, clock, timing, telemetry } = this.context;
-    const { ownedShards, peerTracker, horizon } = this.parts;
+    const { log, timing, telemetry } = this.context;
+    const { ownedShards, peerTracker, horizon, clockGuard } = this.parts;
     // After a start of Postgres, lost events may still arrive and need these records: see `RestartRecords`.
     const shards = ownedShards.numbers().filter((shard) => !peerTracker.awaitsRestartRecord(shard));
     if (shards.length === 0) return;
-    const horizonMillis = clock.wallMillis() - timing.mutationRetentionMillis;
+    // The horizon never goes back. With a clock that was a day ahead, all new ids would stay expired.
+    const horizonMillis = clockGuard.reading().nowMillis - timing.mutationRetentionMillis;
     // Raise the horizon first: a batch that does not find a record must know that it may have been deleted.
     horizon.raise(horizonMillis);
     const dropped = await log.mutations.dropMutations(

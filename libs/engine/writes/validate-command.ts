@@ -141,6 +141,9 @@ function partitionKeyOf({ type: name, id }: EntityRef, types: EntityTypes, path:
 /** How far ahead of this region's clock a mutation id may have been created: another region creates it by its own clock. */
 const mutationIdAheadMillisMax = 3_600_000;
 
+const clockAdvice =
+  'correct the clock of the client. A test that fakes Date must restore it for the write, or give the request an idempotency key without a time, such as randomUUID()';
+
 /**
  * Rejects a mutation id whose record may have been deleted: the command could run twice. The batch rejects an id that was
  * used with another command (`mutation_reused`).
@@ -167,10 +170,13 @@ export function checkMutationId(
   if (origin.createdMillis <= Math.max(horizon.millis, now - timing.mutationRetentionMillis))
     throw new OperatingError(
       'mutation_expired',
-      'the mutation id is older than the retention of its record; the command was not executed',
+      `the mutation id is older than the retention of its record; the command was not executed. If the id is new: ${clockAdvice}`,
     );
   if (origin.createdMillis > now + mutationIdAheadMillisMax)
-    throw new OperatingError('invalid_mutation_id', 'the mutation id was created in the future');
+    throw new OperatingError(
+      'invalid_mutation_id',
+      `the mutation id was created in the future; ${clockAdvice}`,
+    );
 }
 
 /** The prefix for the paths in an error. In a request with a list of changes, paths begin with the change. */

@@ -18,7 +18,8 @@ const firstAttemptAgeMillisMax = 23 * 3_600_000;
 export async function checkKeyAge(failover: Failover, mutationId: string): Promise<void> {
   if (Date.now() - (originOf(mutationId)?.createdMillis ?? Infinity) <= firstAttemptAgeMillisMax) return;
   if ((await findWrite(failover, mutationId)).earlier !== undefined) return;
-  const detail = 'the idempotency key is older than 23 hours, so no units were taken; use a new key';
+  const detail =
+    'the idempotency key is older than 23 hours, so no units were taken; use a new key. If the key is new, correct the clock of this process; a test that fakes Date can use a key without a time, such as randomUUID()';
   throw new AtollError('mutation_expired', detail, { retryable: false });
 }
 
