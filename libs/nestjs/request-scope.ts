@@ -123,8 +123,17 @@ export class RequestScope {
     const options: InternalSessionOptions = { token: this.parts.get(deployment), traceparent, lateSender };
     const session = client.session(options);
     if (deployment !== undefined)
-      sessionContextOf(session).header = { read: () => this.header, add: this.addHeader.bind(this) };
+      sessionContextOf(session).header = {
+        read: () => this.header,
+        add: this.addHeader.bind(this),
+        sessions: () => this.sessionsInHeader().map(sessionContextOf),
+      };
     return session;
+  }
+
+  /** Also opens the sessions of deployments that only other services have used in this request. */
+  private sessionsInHeader(): readonly Session<unknown>[] {
+    return this.deployments.names.filter((name) => this.parts?.has(name)).map((name) => this.session(name));
   }
 
   /** Another service can write in any deployment, also in one that this service does not have. */

@@ -370,6 +370,22 @@ describe('the start', () => {
 });
 
 describe('a call to a service with further deployments', () => {
+  it('leaves one short header after parallel calls, also for a deployment without a session', async () => {
+    for (const name of names) servers[name].cut();
+    onTestFinished(() => names.forEach((name) => servers[name].heal()));
+    const sessions = app.get<AtollSessions<LiveSchema>>(AtollSessions);
+    const url = await app.getUrl();
+    await sessions.run({ user: 'ada' }, async () => {
+      const session = sessions.current('global');
+      const init = { method: 'POST', headers: { 'x-home': 'europe' } };
+      const ids = Array.from({ length: 24 }, () => randomUUID());
+      await Promise.all(ids.map((id) => callHttp(session, id, `${url}/both/${id}`, init)));
+      const header = session.headersFor('look')['atoll-session'];
+      expect(header?.length).toBeLessThanOrEqual(2_048);
+      expect(header).toMatch(/europe=/);
+    });
+  });
+
   it('brings back the tokens of all, and rejects a token without a name', async () => {
     const caller = await create({
       imports: [AtollModule.forRoot({ ...optionsOf(), deployments: { global: deployments.global } })],

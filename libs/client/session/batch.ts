@@ -20,6 +20,7 @@ import {
 } from './changes.js';
 import type { WriteStep } from './request-steps.js';
 import { WriteAttempts, type SessionContext } from './session-context.js';
+import { noteReadableType } from './token-join.js';
 import { traceFailure } from '../tracing.js';
 
 /** The result of one change of a batch. `error` is what the change would have thrown if it had been sent alone. */
@@ -61,7 +62,6 @@ export async function batch(
   for (const request of splitIntoRequests(entries)) {
     const parts = splitByOwner(context, request);
     await Promise.all(parts.map((part) => sendChanges(context, part, options)));
-    if (parts.length > 1) await context.shortenToken(request[0]?.change.type ?? '');
     // A change that may still be stored must not be overtaken by a later one of its entity.
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
@@ -129,6 +129,7 @@ async function sendChanges(
         const entry = sent[index] as Entry;
         if (outcome.ok) {
           entry.outcome = { ok: true, written: writtenOf(outcome.write) };
+          noteReadableType(context.failover, entry.change.type);
           continue;
         }
         const error = new RequestRejected(outcome.error);

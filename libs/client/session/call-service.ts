@@ -109,12 +109,13 @@ export async function callService<T extends ServiceResponse>(
   session: CallingSession,
   { purpose, content, rejections, send }: ServiceCall<T>,
 ): Promise<T> {
-  const { steps, canBeRetried } = sessionContextOf(session);
+  const context = sessionContextOf(session);
+  const { steps, canBeRetried } = context;
   // `JSON.stringify` would throw for a bigint, and would omit the fields of `FormData`.
   const text = canBeRetried
     ? inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null })
     : '';
-  return steps.run({ changed: ['call', String(purpose)], content: text }, async () => {
+  const call = async (): Promise<T> => {
     const headers = session.headersFor(purpose);
     try {
       const response = await send(headers);
@@ -126,5 +127,6 @@ export async function callService<T extends ServiceResponse>(
     } catch (cause) {
       throw new OutcomeUnknown(purpose, cause);
     }
-  });
+  };
+  return steps.run({ changed: ['call', String(purpose)], content: text }, () => context.runCall(call));
 }

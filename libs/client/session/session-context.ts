@@ -6,7 +6,7 @@ import { AtollError, incompleteWrite, invalidRequest, RequestRejected } from '..
 import type { Failover } from '../failover.js';
 import { SeenEntities } from '../feeds/seen-entities.js';
 import { newMutationId } from '../mutation-id.js';
-import type { AcksOptions, CallOptions } from '../api-call.js';
+import type { AcksOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
@@ -15,6 +15,7 @@ import { PositionWarnings } from './position-warnings.js';
 import { Scans } from './query/scans.js';
 import { RequestSteps, type StepOwner } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
+import { joinTokens, noteReadableType, shortenTokens } from './token-join.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
 import { traceparentOfCall, traceRetry } from '../tracing.js';
 import { warnOncePerCallSite } from '../warn-once.js';
@@ -77,6 +78,17 @@ const catchUpMillis = 500;
 /** A region keeps its tokens below this length where it can. Services pass them on in headers. */
 const shortTokenLength = 2_048;
 
+/** A region that has rejected the tokens of a call would reject their join too. */
+const badTokenCodes: ReadonlySet<string> = new Set(['invalid_session', 'session_lost_writes']);
+
+/** `Atoll-Session` of the response, and of calls to other services. */
+interface SessionHeader {
+  read(): string | undefined;
+  add: SessionTokens['add'];
+  /** The sessions whose tokens it contains. */
+  sessions(): readonly SessionContext[];
+}
+
 /** A run of a transaction function, as the calls of its session see it. */
 export interface RunningTransaction {
   readonly isRunning: boolean;
@@ -94,10 +106,11 @@ const transactions = new AsyncLocalStorage<
 export class SessionContext {
   readonly failover: Failover;
   readonly tokens: SessionTokens;
-  /** `Atoll-Session` of calls to other services. A request with several deployments replaces it with one for all its sessions. */
-  header: { read(): string | undefined; add: SessionTokens['add'] } = {
+  /** A request with several deployments replaces it with one for all its sessions. */
+  header: SessionHeader = {
     read: () => this.tokens.all,
     add: (returned, sent) => this.tokens.add(returned, sent),
+    sessions: () => [this],
   };
   readonly steps: RequestSteps;
   readonly scans = new Scans();
@@ -110,6 +123,8 @@ export class SessionContext {
   /** Shared by the sessions of one request, which has one per deployment. */
   private readonly request: object;
   private combining: Promise<unknown> | undefined;
+  private shortening: Promise<void> | undefined;
+  private runningCalls = 0;
 
   constructor(
     readonly client: ClientContext,
@@ -211,10 +226,50 @@ export class SessionContext {
   }
 
   /**
+   * Runs a call that can add tokens. The last running call shortens a long header before it ends. So does a call that fails,
+   * because `Promise.all` then does not wait for the others.
+   */
+  async runCall<T>(call: () => Promise<T>): Promise<T> {
+    this.runningCalls += 1;
+    let hasFailed = false;
+    let hasBadTokens = false;
+    try {
+      return await call();
+    } catch (error) {
+      hasFailed = true;
+      hasBadTokens = error instanceof AtollError && badTokenCodes.has(error.code);
+      throw error;
+    } finally {
+      this.runningCalls -= 1;
+      if ((this.runningCalls === 0 || hasFailed) && !hasBadTokens && this.hasLongHeader)
+        await Promise.all(this.header.sessions().map((session) => session.shorten()));
+    }
+  }
+
+  private get hasLongHeader(): boolean {
+    return (this.header.read()?.length ?? 0) > shortTokenLength;
+  }
+
+  private shorten(): Promise<void> {
+    this.shortening ??= shortenTokens(this.failover, this.tokens, () => this.hasLongHeader).finally(
+      () => (this.shortening = undefined),
+    );
+    return this.shortening;
+  }
+
+  /**
    * Sends a request with what the session has seen. If no region in reach has that, sends it without, unless a level was
    * requested.
    */
-  async send<T extends { readonly session: string | null }>(
+  send<T extends { readonly session: string | null }>(
+    type: string,
+    options: SendOptions,
+    request: Attempt<T>,
+  ): Promise<{ readonly result: T; readonly syncing: boolean }> {
+    return this.runCall(() => this.sendWithTokens(type, options, request));
+  }
+
+  private async sendWithTokens<T extends { readonly session: string | null }>(
     type: string,
     {
       consistency,
@@ -256,6 +311,8 @@ export class SessionContext {
         },
       );
       this.tokens.received(session, result.session);
+      // A batch also succeeds if it may not write its type.
+      if (!('outcomes' in result)) noteReadableType(this.failover, type);
       return result;
     };
     // Another call may have set tokens aside while they were combined.
@@ -290,33 +347,26 @@ export class SessionContext {
     this.scans.noteWrites(entities);
     const attempts = new WriteAttempts(this.canBeRetried);
     let incomplete: { readonly sent: string | undefined; readonly token: string } | undefined;
-    try {
-      const { result, syncing } = await this.send(entities[0]?.type ?? '', options, (region, call) =>
-        request(region, call).catch((error: unknown) => {
-          attempts.failed(region.region, error);
-          const token = incompleteWrite(error)?.session;
-          if (token !== undefined) incomplete = { sent: call.session, token };
-          throw error;
-        }),
-      );
-      return { ...result, syncing };
-    } catch (error) {
-      // A write without its acks has taken effect, so later reads must show it.
-      if (incomplete) this.tokens.received(incomplete.sent, incomplete.token);
-      throw error instanceof AtollError ? attempts.errorFor(error) : error;
-    }
-  }
-
-  /** Lets a region join the tokens of requests that ran at the same time, if they are long. A failure leaves them as they are. */
-  async shortenToken(type: string): Promise<void> {
-    const session = this.tokens.current;
-    if (session === undefined || session.length <= shortTokenLength) return;
-    try {
-      const signal = AbortSignal.timeout(catchUpMillis);
-      this.tokens.received(session, await joinTokens(this.failover.current, type, { session, signal }));
-    } catch (error) {
-      if (!(error instanceof AtollError)) throw error;
-    }
+    return this.runCall(async () => {
+      try {
+        const { result, syncing } = await this.sendWithTokens(
+          entities[0]?.type ?? '',
+          options,
+          (region, call) =>
+            request(region, call).catch((error: unknown) => {
+              attempts.failed(region.region, error);
+              const token = incompleteWrite(error)?.session;
+              if (token !== undefined) incomplete = { sent: call.session, token };
+              throw error;
+            }),
+        );
+        return { ...result, syncing };
+      } catch (error) {
+        // A write without its acks has taken effect, so later reads must show it.
+        if (incomplete) this.tokens.received(incomplete.sent, incomplete.token);
+        throw error instanceof AtollError ? attempts.errorFor(error) : error;
+      }
+    });
   }
 
   /** Lets the session continue without the lost writes, if the error is `session_lost_writes`. */
@@ -386,11 +436,6 @@ export function userIdOf(user: string | number | null | undefined): string | und
   const id = user?.toString();
   if (id === '[object Object]') throw invalidRequest('user: expected the id of the user, got an object');
   return id;
-}
-
-/** Any read returns one token that covers those that were sent. */
-async function joinTokens(region: RegionClient, type: string, call: CallOptions): Promise<string | null> {
-  return (await region.readMany(type, ['-'], { ...call, consistency: 'eventual' })).session;
 }
 
 function isNotCaughtUp(error: unknown): boolean {

@@ -46,11 +46,22 @@ export class SessionTokens {
 
   /** The tokens of `current`, in groups that one request can carry. */
   get groups(): readonly string[] {
-    const parts = parseSessionTokens(this.current);
-    const length = Math.ceil(parts.length / tokensMax);
-    return Array.from({ length }, (_, place) =>
-      parts.slice(place * tokensMax, (place + 1) * tokensMax).join(),
-    );
+    return groupsOf(parseSessionTokens(this.current)).map((group) => group.join());
+  }
+
+  /** The groups that have several tokens. Tokens that are set aside have their own groups, because they stay aside. */
+  get joinableGroups(): readonly string[] {
+    return [...groupsOf([...this.tokens]), ...groupsOf([...this.aside])]
+      .filter((group) => group.length > 1)
+      .map((group) => group.join());
+  }
+
+  /** Replaces a group with the token that a region has made of it. */
+  replace(group: string, token: string | null): void {
+    const parts = parseSessionTokens(group);
+    if (!parts.every((part) => this.aside.has(part))) return this.received(group, token);
+    const others = [...this.aside].filter((part) => !parts.includes(part));
+    this.aside = new Set([...others, ...parseSessionTokens(token ?? undefined)]);
   }
 
   /** @param sent the tokens that the request was sent with */
@@ -90,6 +101,11 @@ export function checkReturnedTokens(tokens: readonly string[], form: RegExp): vo
   const message =
     'another service returned a malformed Atoll-Session; if one of the two services has the option deployments, both need it';
   throw new AtollError('unavailable', message, { retryable: true });
+}
+
+function groupsOf(tokens: readonly string[]): readonly (readonly string[])[] {
+  const length = Math.ceil(tokens.length / tokensMax);
+  return Array.from({ length }, (_, place) => tokens.slice(place * tokensMax, (place + 1) * tokensMax));
 }
 
 function joined(tokens: readonly string[]): string | undefined {
