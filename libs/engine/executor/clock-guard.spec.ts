@@ -42,7 +42,8 @@ describe('a region with a wrong wall clock', () => {
     world.setSkew('eu', 48 * hour);
     await world.clock.advance(2 * timingDefault.mutationLogCleanMillis);
     world.setSkew('eu', 0);
-    await expect(write(world, 'eu')).resolves.toBeDefined();
+    const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
+    await expect(world.run(world.region('eu').commands.handle(command, wait))).resolves.toBeDefined();
   });
 
   it('reports its offset to each other clock', async () => {
