@@ -52,6 +52,8 @@ interface Failure {
    * call, so a repeat takes the step. Only in the same run: that attempt may skip the work of a failed `take`.
    */
   readonly rejectedContent?: string | undefined;
+  /** A write that drops the condition is no repeat: in the next attempt, the condition would seem to hold. */
+  readonly wasConditional?: boolean;
 }
 
 /** After these errors, a handler reads again and retries. How often it does so differs between the attempts of a request. */
@@ -94,8 +96,8 @@ export class RequestSteps {
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
     const isEqual = (content: string | undefined) => content !== undefined && content === contentOf(changes);
     // If an update took the name of a rejected create, that create would seem to succeed in the next attempt.
-    const isNextRound = ({ isRoundOfLoop = false, rejectedContent, step }: Failure) =>
-      ((canLoop && isRoundOfLoop) || isEqual(rejectedContent)) &&
+    const isNextRound = ({ isRoundOfLoop = false, rejectedContent, wasConditional, step }: Failure) =>
+      ((canLoop && isRoundOfLoop) || (canLoop === wasConditional && isEqual(rejectedContent))) &&
       step.run === this.currentRun &&
       (creates || !step.creates);
     const earlier =
@@ -108,7 +110,13 @@ export class RequestSteps {
         const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
         if (error instanceof AtollError && isTransient(error))
           this.addFailure({ step, isRoundOfLoop, content: contentOf(changes) });
-        else this.addFailure({ step, isRoundOfLoop, rejectedContent: contentOf(changes) });
+        else
+          this.addFailure({
+            step,
+            isRoundOfLoop,
+            rejectedContent: contentOf(changes),
+            wasConditional: canLoop,
+          });
       },
     };
   }
