@@ -146,7 +146,7 @@ export class EntitiesController {
   async queryEntities(
     @Valid() { request, path: { type }, body }: Call<'QueryEntities'>,
   ): Promise<ResultOf<'QueryEntities'>> {
-    const { level, session: before, maxWaitMillis } = request;
+    const { level, session: before, maxWaitMillis, ticket } = request;
     const { count: isCounted, withPositions, ...page } = body;
     const select = readSelect(this.types.requireDeclared(type), body.select);
     const [values = []] = Object.values(body.in ?? {});
@@ -157,7 +157,7 @@ export class EntitiesController {
       countMaxPerKey,
       scannedMax: Math.min(pageSizeMax, Math.max(pageSizeDefault, scannedPerMatch * body.limit)),
     };
-    const options = { level, maxWaitMillis, ...(before !== undefined && { session: before }) };
+    const options = { level, maxWaitMillis, ticket, ...(before !== undefined && { session: before }) };
     const position = await this.barriers.positionBeforeRead();
     const {
       outcomes,
@@ -217,7 +217,7 @@ export class EntitiesController {
 
   /** @throws OperatingError not_caught_up, level_not_available; entity_quarantined for an event of the type that the session has seen */
   private async waitForSession(
-    { level, session, maxWaitMillis }: RequestContext,
+    { level, session, maxWaitMillis, ticket }: RequestContext,
     type: string,
   ): Promise<void> {
     if (level.kind !== 'eventual' && level.kind !== 'session')
@@ -226,7 +226,7 @@ export class EntitiesController {
         'A list is read at level eventual or session. Read the entities with POST …/get for other levels.',
       );
     if (level.kind === 'session' && session !== undefined)
-      await this.queries.awaitSession(type, session, { maxWaitMillis });
+      await this.queries.awaitSession(type, session, { maxWaitMillis, ticket });
   }
 
   /** One session token that covers that of the request and the results of the reads. */
@@ -259,9 +259,9 @@ export class EntitiesController {
   }
 }
 
-function readOptions({ level, session, maxWaitMillis, failsFast }: RequestContext): ReadOptions {
+function readOptions({ level, session, maxWaitMillis, failsFast, ticket }: RequestContext): ReadOptions {
   const required = level.kind === 'eventual' ? undefined : session;
-  return { level, maxWaitMillis, failsFast, ...(required !== undefined && { session: required }) };
+  return { level, maxWaitMillis, failsFast, ticket, ...(required !== undefined && { session: required }) };
 }
 
 function throwTooStale(error: unknown): never {

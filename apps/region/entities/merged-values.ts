@@ -63,12 +63,17 @@ export class MergedValues {
   private async conditionsForSiblings(
     { entity, conditions }: CommandPart,
     session: string | undefined,
-    { maxWaitMillis }: CallOptions,
+    { maxWaitMillis, ticket }: CallOptions,
   ): Promise<Conditions | undefined> {
     const declared = this.types.all.get(entity.type)?.fields;
     const { fields = [], digest } = conditions?.unchanged ?? {};
     if (!fields.some((name) => declared?.get(name)?.policy.mergeSiblings)) return undefined;
-    const options = { level: { kind: 'session' }, maxWaitMillis, ...(session && { session }) } as const;
+    const options = {
+      level: { kind: 'session' },
+      maxWaitMillis,
+      ticket,
+      ...(session && { session }),
+    } as const;
     const { value } = await this.reader.read(entity, options);
     const names = new Set(fields);
     const stored = value && Object.fromEntries(Object.entries(value).filter(([name]) => names.has(name)));

@@ -37,11 +37,11 @@ export class FeedController {
 
   @Operation('AwaitBarrier')
   async awaitBarrier(
-    @Valid() { request: { maxWaitMillis }, path: { token } }: Call<'AwaitBarrier'>,
+    @Valid() { request: { maxWaitMillis, ticket }, path: { token } }: Call<'AwaitBarrier'>,
   ): Promise<ResultOf<'AwaitBarrier'>> {
     const { region } = this.identity;
     const { reached, missing, quarantined } = await this.barriers
-      .wait(token, { maxWaitMillis })
+      .wait(token, { maxWaitMillis, ticket })
       .catch(throwBarrierNotFound);
     return { body: { reached, missing, quarantined, region } };
   }

@@ -40,6 +40,7 @@ export function readGrpcCall<Name extends OperationName>(
   const context = readRequestContext({
     requestId,
     caller,
+    ticket: admitted,
     queuedMillis,
     names: Object.keys(metadata.getMap()),
     header: (key) => textOf(metadata, key),

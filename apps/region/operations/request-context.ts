@@ -22,13 +22,15 @@ import {
   responseReserveMillis,
   sessionLengthMax,
 } from '@atoll/api/limits.js';
-import type { Precondition } from '@atoll/engine/ports/commands.js';
+import type { Precondition, RequestTicket } from '@atoll/engine/ports/commands.js';
 
 /** The options of a request, from its HTTP headers or its gRPC metadata. */
 export interface RequestContext {
   readonly requestId: string;
   /** Absent if the operation needs no authentication. */
   readonly caller?: Caller | undefined;
+  /** Counts the request while it waits for another region. */
+  readonly ticket?: RequestTicket | undefined;
   /** The user for whom the caller acts. It grants nothing. */
   readonly user?: string | undefined;
   readonly level: Level;
@@ -49,6 +51,8 @@ export interface RequestContext {
 export interface RequestHeaders {
   readonly requestId: string;
   readonly caller?: Caller | undefined;
+  /** The result of `Admission.admitRequest`. Without it, the waits of the request have no bound of their own. */
+  readonly ticket?: RequestTicket | undefined;
   /** Value of a header or metadata key; names are in lower case. */
   readonly header: (name: string) => string | undefined;
   /** Names of all headers of the request, in lower case. */
@@ -81,6 +85,7 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
   return {
     requestId,
     caller,
+    ticket: headers.ticket,
     user: caller?.user ?? readUser(header('atoll-user')),
     level: readLevel(header('atoll-consistency'), session),
     acks: readAcks(header('atoll-acks')),

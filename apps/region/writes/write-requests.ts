@@ -81,12 +81,13 @@ export function checkTokenCount(changes: readonly BatchChange[]): void {
 
 /** The headers that one change of a batch would have as a request of its own. */
 export function requestOfChange(
-  { requestId, caller, user, level, acks, maxWaitMillis, failsFast, trace, session }: RequestContext,
+  { requestId, caller, ticket, user, level, acks, maxWaitMillis, failsFast, trace, session }: RequestContext,
   change: BatchChange,
 ): RequestContext {
   return {
     requestId,
     caller,
+    ticket,
     user,
     level,
     acks,

@@ -162,10 +162,10 @@ export class WritesController {
         'Give each change its ifMatch: there are several entities.',
       );
     for (const { type } of body.run?.reads ?? []) this.permissions.require(request.caller, 'read', type);
-    const { maxWaitMillis, failsFast, acks } = request;
+    const { maxWaitMillis, failsFast, acks, ticket } = request;
     const outcome = await this.execute(
       { ...transactionCommand(body), ...commandHeaders(request) },
-      { maxWaitMillis, failsFast, acks },
+      { maxWaitMillis, failsFast, acks, ticket },
     ).catch((error: unknown) => throwIncompleteTransaction(error, body));
     return { body: transactionResponse(region, outcome, body), session: outcome.session };
   }
@@ -189,9 +189,9 @@ export class WritesController {
   /** Executes the write of one entity, with the headers of its request. */
   private async submit(request: RequestContext, command: CommandWithoutHeaders): Promise<WriteOutcome> {
     this.assertWritable(command);
-    const { maxWaitMillis, failsFast, acks } = request;
+    const { maxWaitMillis, failsFast, acks, ticket } = request;
     const sent = { ...command, ...commandHeaders(request) };
-    return this.execute(sent, { maxWaitMillis, failsFast, acks }).catch(throwIncompleteWrite);
+    return this.execute(sent, { maxWaitMillis, failsFast, acks, ticket }).catch(throwIncompleteWrite);
   }
 
   /**
@@ -231,7 +231,12 @@ export class WritesController {
   ): Promise<Result<WriteResult>> {
     const { type, id, session: sessionOfWrite } = written.body;
     const level = { kind: request.level.kind === 'causal' ? 'causal' : 'session' } as const;
-    const options = { level, session: sessionOfWrite, maxWaitMillis: request.maxWaitMillis };
+    const options = {
+      level,
+      session: sessionOfWrite,
+      maxWaitMillis: request.maxWaitMillis,
+      ticket: request.ticket,
+    };
     try {
       const outcome = await this.reader.read({ type, id }, options);
       const entity = listedEntity(this.values, outcome, select);
@@ -288,10 +293,10 @@ export class WritesController {
       const parts = changes.map((change, at) => commandPart({ ...change, type, id }, `/changes/${at}`));
       for (const part of parts) this.assertWritable(part);
       const [first, ...also] = parts as [CommandPart, ...CommandPart[]];
-      const { maxWaitMillis, failsFast } = request;
+      const { maxWaitMillis, failsFast, ticket } = request;
       const outcome = await this.execute(
         { ...first, also, isDryRun: true, ...commandHeaders(request) },
-        { maxWaitMillis, failsFast },
+        { maxWaitMillis, failsFast, ticket },
       );
       return { ok: true, changed: [outcome, ...(outcome.also ?? [])].some(({ changed }) => changed) };
     } catch (thrown) {

@@ -17,7 +17,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['type', 'outcome', 'code'],
   },
   requests_rejected_total: {
-    help: 'Requests and commands answered `overloaded`, by the limit that was reached: requests, bytes of request bodies, commands, or the delay before requests start',
+    help: 'Requests and commands answered `overloaded`, by the limit that was reached: requests, bytes of request bodies, commands, the delay before requests start, or calls that are waiting for other regions',
     labels: ['reason'],
   },
   authentication_failures_total: {

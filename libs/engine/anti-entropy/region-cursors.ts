@@ -19,6 +19,7 @@ import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { CursorReading, KnownCursors } from './known-cursors.js';
 import type { Staleness } from './staleness.js';
+import { uncountedWait, type Wait } from '../overload/waiting-calls.js';
 
 export interface RegionCursorsParts {
   readonly ownedShards: OwnedShards;
@@ -120,10 +121,16 @@ export class RegionCursors {
   /**
    * Waits until the cursors cover the session.
    *
-   * @throws OperatingError not_caught_up at the deadline
+   * @throws OperatingError not_caught_up at the deadline, or at once if `wait` finds no place
    */
-  async waitUntilCovered(session: SessionCursors, which: Which, deadlineMillis: number): Promise<void> {
+  async waitUntilCovered(
+    session: SessionCursors,
+    which: Which,
+    deadlineMillis: number,
+    wait: Wait = uncountedWait,
+  ): Promise<void> {
     if (which === 'stored' && this.hasStored(session)) return;
+    let hasReadOthers = false;
     for (;;) {
       const missing = firstUncovered(session, (shard) => this.vector(shard, which));
       if (!missing) return;
@@ -136,7 +143,14 @@ export class RegionCursors {
           `${dot.actor}:${shard}:${dot.seq} does not arrive in this region: its stream is stopped until an operator acts`,
         );
       const left = deadlineMillis - this.context.clock.monotonicMillis();
-      if (left <= 0) {
+      const mayWait = left > 0 && wait.tryBegin();
+      // A peer process may have stored the event. Then the call needs no other region, and must not fail.
+      if (left > 0 && !mayWait && !hasReadOthers) {
+        hasReadOthers = true;
+        await this.readOthers(0);
+        continue;
+      }
+      if (!mayWait) {
         throw new OperatingError(
           'not_caught_up',
           `${dot.actor}:${shard}:${dot.seq} is not ${missingStateOf[which]} in this region yet`,

@@ -152,18 +152,21 @@ export class StrongCommands {
    * @throws OperatingError
    */
   async serveCommand(shard: number, command: PreparedCommand, waitMillis: number): Promise<DecidedCommand> {
-    const { clock } = this.context;
+    const { clock, waitingCalls } = this.context;
     const { decider } = this.parts;
     this.parts.checkCommand(command, shard);
     const deadlineMillis = clock.monotonicMillis() + waitMillis;
-    return retry(() => this.decide(this.stateOf(shard), command, deadlineMillis), {
-      clock,
-      // An attempt in the last milliseconds would only turn a specific error into "deadline exceeded".
-      deadlineMillis: deadlineMillis - answerMillis,
-      waitAfter: (error, leftMillis) =>
-        error instanceof OperatingError
-          ? decider.waitAfter(error, { shard, command }, leftMillis)
-          : undefined,
+    return waitingCalls.forCommand(command, undefined, async (wait) => {
+      wait.begin();
+      return retry(() => this.decide(this.stateOf(shard), command, deadlineMillis), {
+        clock,
+        // An attempt in the last milliseconds would only turn a specific error into "deadline exceeded".
+        deadlineMillis: deadlineMillis - answerMillis,
+        waitAfter: (error, leftMillis) =>
+          error instanceof OperatingError
+            ? decider.waitAfter(error, { shard, command, wait }, leftMillis)
+            : undefined,
+      });
     });
   }
 

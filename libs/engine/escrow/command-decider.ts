@@ -13,6 +13,13 @@ import { EventLookups } from '../shard/event-lookups.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { EscrowTransfers } from './escrow-transfers.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Wait } from '../overload/waiting-calls.js';
+
+interface RejectedCommand {
+  readonly shard: number;
+  readonly command: PreparedCommand;
+  readonly wait: Wait;
+}
 
 export interface CommandDeciderParts {
   readonly workQueue: WorkQueue;
@@ -62,23 +69,25 @@ export class CommandDecider {
     return { ...committed, ...(await this.readOutcome(shard, committed.dot)) };
   }
 
-  /** Waits until a rejected command may succeed, for `leftMillis` at most. `undefined`: waiting does not help. */
-  waitAfter(
-    error: OperatingError,
-    { shard, command }: { readonly shard: number; readonly command: PreparedCommand },
-    leftMillis: number,
-  ): Promise<void> | undefined {
+  /**
+   * Waits until a rejected command may succeed, for `leftMillis` at most. `undefined`: the error is final.
+   *
+   * @throws OperatingError overloaded
+   */
+  waitAfter(error: OperatingError, rejected: RejectedCommand, leftMillis: number): Promise<void> | undefined {
     const { clock, progress } = this.context;
+    const { command, wait } = rejected;
     // A dry run must change nothing, but a transfer of escrow would store events.
     if (command.isDryRun && error.code === 'insufficient_escrow') return undefined;
     switch (error.code) {
       case 'not_caught_up':
-        return progress.next(leftMillis);
+        return wait.tryBegin() ? progress.next(leftMillis) : undefined;
       // All regions must first apply an earlier event, such as the delete of an entity that is now created again.
       case 'not_yet_stable':
+        wait.begin();
         return sleep(clock, Math.min(leftMillis, retryPauseMillis));
       case 'insufficient_escrow':
-        return this.obtainEscrow(error, shard, command, clock.monotonicMillis() + leftMillis);
+        return this.obtainEscrow(error, rejected, clock.monotonicMillis() + leftMillis);
       default:
         return undefined;
     }
@@ -87,14 +96,14 @@ export class CommandDecider {
   /** @throws OperatingError insufficient_escrow with what the other regions answered, if there is nothing to wait for */
   private async obtainEscrow(
     error: OperatingError,
-    shard: number,
-    command: PreparedCommand,
+    { shard, command, wait }: RejectedCommand,
     deadlineMillis: number,
   ): Promise<void> {
     const { clock } = this.context;
     const { transfers } = this.parts;
     const wanted = transfers.missingEscrow(shard, command, error);
     if (wanted === undefined) throw error;
+    wait.begin();
     const { isExhausted, results } = await transfers.acquire(wanted, command.operations, deadlineMillis);
     if (!isExhausted && clock.monotonicMillis() < deadlineMillis) return;
     const { fields, properties } = error;

@@ -7,6 +7,7 @@ import type { CallOptions } from '../ports/commands.js';
 import type { Sessions } from '../reads/sessions.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Wait } from '../overload/waiting-calls.js';
 
 export interface BarrierState {
   readonly reached: boolean;
@@ -61,8 +62,16 @@ export class Barriers {
     return sessions.signPosition(cursors.all('applied'));
   }
 
-  /** Waits until this region has applied everything that the token covers, except for quarantined events. */
-  async wait(token: string, options: CallOptions): Promise<BarrierState> {
+  /**
+   * Waits until this region has applied everything that the token covers, except for quarantined events.
+   *
+   * @throws OperatingError invalid_session, overloaded
+   */
+  wait(token: string, options: CallOptions): Promise<BarrierState> {
+    return this.context.waitingCalls.forRead(options.ticket, (wait) => this.reach(token, options, wait));
+  }
+
+  private async reach(token: string, options: CallOptions, wait: Wait): Promise<BarrierState> {
     const { sessions, cursors } = this.parts;
     const session = sessions.readPosition(token);
     try {
@@ -70,10 +79,13 @@ export class Barriers {
         session,
         'settled',
         this.context.clock.monotonicMillis() + options.maxWaitMillis,
+        wait,
       );
       return { reached: true, missing: [], quarantined: await this.quarantinedIn(session) };
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'not_caught_up') throw error;
+      // A client would take an early `reached: false` for the end of its wait, and ask again at once.
+      if (wait.isRejected) wait.begin();
       const missing = [...session].flatMap(([shard, vector]) => {
         const first = firstUncovered(new Map([[shard, vector]]), (of) => cursors.vector(of, 'settled'));
         return first ? [formatDot(first.dot, shard)] : [];

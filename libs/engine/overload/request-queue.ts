@@ -33,7 +33,7 @@ const backlogPollMillis = 2;
  * end of the backlog, because feeds or other clients may keep it up for ever.
  */
 export const backlogReadsMax = 16;
-/** A read counts towards `backlogReadsMax` for this time. If it takes longer, it is a feed, or waits for another region. */
+/** A read counts towards `backlogReadsMax` for this time. If it takes longer, it is probably a feed. */
 const countedReadMillis = 1_000;
 
 /** A shorter wait is no sign of overload. */

@@ -97,7 +97,19 @@ export function isCheck({ run, entity }: Pick<Command, 'run' | 'entity'>): boole
   return run !== undefined && entity.type === wholePartition(run.partitionKey).type;
 }
 
+/** The request of a client, as `WaitingCalls` counts it. All reads and commands of a request have the same object. */
+export interface RequestTicket {
+  /** Name of the access token. */
+  readonly client: string;
+  /** The memory of its body. */
+  bodyBytes(): number;
+  /** Reports that the request waits for another region. */
+  beginWaiting(): void;
+}
+
 export interface CallOptions {
+  /** Absent: the call belongs to no request of an application. */
+  readonly ticket?: RequestTicket | undefined;
   /** How long the caller waits, from now. */
   readonly maxWaitMillis: number;
   /** If true, a strong request does not wait that long for a majority that is known to be out of reach. */

@@ -18,6 +18,7 @@ import { checkFilter, type Matches } from './check-filter.js';
 import { checkQuery, normalizeQuery, type EntityQuery, type QueryKeys } from './check-query.js';
 import type { IndexBuilder } from './index-builder.js';
 import { pageTokenFormat, parsePageToken } from './page-token.js';
+import type { Wait } from '../overload/waiting-calls.js';
 
 /*
  * Each commit updates the indexes, so a query shows what this region has applied. Unlike the read of one entity, it
@@ -61,6 +62,7 @@ interface QueryRequest extends Pick<EntityQuery, 'select'> {
   readonly level: Level;
   readonly session: SessionCursors;
   readonly deadlineMillis: number;
+  readonly wait: Wait;
 }
 
 /**
@@ -90,7 +92,7 @@ export class EntityQueries {
    */
   async query(typeName: string, asked: EntityQuery, options: ReadOptions): Promise<QueryOutcome> {
     this.parts.lifecycle.requireServing();
-    const { clock, hashing, userTypes } = this.context;
+    const { clock, hashing, userTypes, waitingCalls } = this.context;
     const { sessions } = this.parts;
     const { limit, bytesMax, countMax, countMaxPerKey, scannedMax = limit } = asked;
     const type = typeNamed(typeName, userTypes);
@@ -115,7 +117,9 @@ export class EntityQueries {
       page,
       outcomes: all,
       stalenessMillis,
-    } = await this.readAtLevel({ query, select, level, session, deadlineMillis });
+    } = await waitingCalls.forRead(options.ticket, (wait) =>
+      this.readAtLevel({ query, select, level, session, deadlineMillis, wait }),
+    );
     const { places, scanned } = matchingPlaces(all, matches, limit);
     const outcomes = places.flatMap((place) => all[place] ?? []);
     // If more rows match than the page holds, the next page begins at the first match that was left out.
@@ -142,9 +146,12 @@ export class EntityQueries {
    *
    * @throws OperatingError not_caught_up, entity_quarantined
    */
-  async awaitSession(type: string, token: string, { maxWaitMillis }: CallOptions): Promise<void> {
+  async awaitSession(type: string, token: string, { maxWaitMillis, ticket }: CallOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + maxWaitMillis;
-    await this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
+    const session = this.parts.sessions.readPosition(token);
+    await this.context.waitingCalls.forRead(ticket, (wait) =>
+      this.waitUntilApplied(type, session, { deadlineMillis, wait }),
+    );
   }
 
   /**
@@ -155,7 +162,9 @@ export class EntityQueries {
   async awaitLevel(type: string, options: ReadOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + options.maxWaitMillis;
     const session = this.parts.sessions.read(options.session);
-    await this.waitForLevel(type, { level: levelOf(options), session, deadlineMillis });
+    await this.context.waitingCalls.forRead(options.ticket, (wait) =>
+      this.waitForLevel(type, { level: levelOf(options), session, deadlineMillis, wait }),
+    );
   }
 
   /** Waits for the level and reads a page. Repeats both if the data has become too old for a bounded query meanwhile. */
@@ -190,11 +199,11 @@ export class EntityQueries {
 
   private async waitForLevel(
     type: string,
-    { level, session, deadlineMillis }: Omit<QueryRequest, 'query'>,
+    { level, session, deadlineMillis, wait }: Omit<QueryRequest, 'query'>,
   ): Promise<FreshSince> {
     const { fresh, cursors } = this.parts;
     const waitFor = (required: SessionCursors): Promise<void> =>
-      this.waitUntilApplied(type, combineSessions(session, required), deadlineMillis);
+      this.waitUntilApplied(type, combineSessions(session, required), { deadlineMillis, wait });
     switch (level.kind) {
       case 'eventual':
         return this.freshSince('applied');
@@ -203,6 +212,7 @@ export class EntityQueries {
         await waitFor(session);
         return this.freshSince('applied');
       case 'quorum': {
+        wait.begin();
         const stored = this.shards.map(
           async (shard) => [shard, await fresh.catchUpWithMajority(shard, deadlineMillis)] as const,
         );
@@ -210,7 +220,7 @@ export class EntityQueries {
         return this.freshSince('applied');
       }
       case 'bounded': {
-        const bound = { which: (): Promise<CursorKind> => Promise.resolve('stored'), deadlineMillis };
+        const bound = { which: (): Promise<CursorKind> => Promise.resolve('stored'), deadlineMillis, wait };
         await Promise.all(this.shards.map((shard) => fresh.ensureFresh(shard, level, bound)));
         // The stored events are fresh enough now, but an index shows only applied ones. Wait for the rest to be applied
         // only if the applied events alone are too old.
@@ -236,11 +246,11 @@ export class EntityQueries {
   private async waitUntilApplied(
     type: string,
     within: SessionCursors,
-    deadlineMillis: number,
+    { deadlineMillis, wait }: Pick<QueryRequest, 'deadlineMillis' | 'wait'>,
   ): Promise<void> {
     const { log, clock, timing } = this.context;
     const { cursors } = this.parts;
-    await cursors.waitUntilCovered(within, 'stored', deadlineMillis);
+    await cursors.waitUntilCovered(within, 'stored', deadlineMillis, wait);
     while (firstUncovered(within, (shard) => cursors.vector(shard, 'applied'))) {
       const rows = await log.shards.unappliedOfType(type, within, unappliedRowsMax);
       const blocking = rows.find(({ state }) => state === 'quarantined') ?? rows[0];
@@ -252,7 +262,7 @@ export class EntityQueries {
           `${event} quarantined in this region until an operator acts.`,
         );
       const leftMillis = deadlineMillis - clock.monotonicMillis();
-      if (leftMillis <= 0)
+      if (leftMillis <= 0 || !wait.tryBegin())
         throw new OperatingError('not_caught_up', `${event} not applied in this region yet.`);
       await sleep(clock, Math.min(leftMillis, timing.cursorPollMillis));
     }

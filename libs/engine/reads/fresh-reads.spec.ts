@@ -21,6 +21,7 @@ import { RegionCursors } from '../anti-entropy/region-cursors.js';
 import { Staleness } from '../anti-entropy/staleness.js';
 import type { ShardStore, RegionCursorRow, ShardImage } from '../ports/stores/shard-store.js';
 import { MissingRanges } from '../replication/missing-ranges.js';
+import { uncountedWait } from '../overload/waiting-calls.js';
 
 const image = (stored: number): ShardImage => ({
   fence: { ownerEpoch: 1, batch: stored, lastSeq: stored },
@@ -108,7 +109,11 @@ describe('a process whose memory is older than its database', () => {
     const { clock, fresh, ownershipChecks } = behindItsDatabase(1, 2);
     const level = { kind: 'bounded', maxMillis: 1_000, otherwise: 'reject' } as const;
     let isDone = false;
-    const bound = { which: () => Promise.resolve('applied' as const), deadlineMillis: 1_000 };
+    const bound = {
+      which: () => Promise.resolve('applied' as const),
+      deadlineMillis: 1_000,
+      wait: uncountedWait,
+    };
     const reading = fresh.ensureFresh(0, level, bound).then(() => (isDone = true));
     await clock.advance(20);
     expect(isDone).toBe(false);
@@ -144,7 +149,7 @@ describe('a read whose database does not respond', () => {
       resultOf: unused,
       hasUnapplied: unused,
     });
-    const request = { shard: 0, level, deadlineMillis: waitMillis } as ReadRequest;
+    const request = { shard: 0, level, deadlineMillis: waitMillis, wait: uncountedWait } as ReadRequest;
     const reading = levels.read([request], level).catch((error: unknown) => error);
     await region.clock.advance(waitMillis + 50);
     return reading;

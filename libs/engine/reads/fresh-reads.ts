@@ -12,6 +12,7 @@ import type { ShardOwners } from '../executor/shard-owners.js';
 import type { ShardCursors } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Wait } from '../overload/waiting-calls.js';
 
 /*
  * Bounded and quorum reads promise something about the writes of other regions, but they return local data. So they
@@ -82,19 +83,26 @@ export class FreshReads {
    * Waits until the shard is fresh enough for a bounded read.
    *
    * @param which the cursor that decides: `stored`, or `applied` if events of the entity are unapplied
-   * @throws TooStale, OperatingError not_caught_up
+   * @throws TooStale, OperatingError not_caught_up, overloaded
    */
   async ensureFresh(
     shard: number,
     level: BoundedLevel,
-    { which, deadlineMillis }: { readonly which: () => Promise<CursorKind>; readonly deadlineMillis: number },
+    {
+      which,
+      deadlineMillis,
+      wait,
+    }: { readonly which: () => Promise<CursorKind>; readonly deadlineMillis: number; readonly wait: Wait },
   ): Promise<void> {
-    const { clock } = this.context;
+    const { clock, identity } = this.context;
     await this.catchUpWithDatabase(shard, deadlineMillis);
     for (;;) {
       const cursor = await which();
       const stale = this.staleRegions(shard, level.maxMillis, cursor);
       if (stale.length === 0) return;
+      const needsOthers =
+        level.otherwise === 'redirect' || stale.some((region) => region !== identity.region);
+      if (needsOthers && level.otherwise !== 'reject') wait.begin();
       if (level.otherwise === 'redirect')
         throw await this.redirectError(shard, level, { cursor, deadlineMillis });
       if (level.otherwise === 'reject' || clock.monotonicMillis() >= deadlineMillis)

@@ -65,6 +65,8 @@ export class LevelReads {
       // Eventual reads wait for nothing. The others may wait for the database or for events.
       return level.kind === 'eventual' ? reading : withTimeout(clock, reading, late);
     }
+    // A bounded read waits only if the data is too old.
+    if (level.kind !== 'bounded') first.wait.begin();
     const reading = this.fresh(requests, level);
     try {
       return await withTimeout(clock, reading, late);
@@ -143,8 +145,8 @@ export class LevelReads {
   ): Promise<readonly ReadOutcome[]> {
     const stored = { which: (): Promise<CursorKind> => Promise.resolve('stored') };
     for (;;) {
-      const checks = shardsOf(requests).map(({ shard, deadlineMillis }) =>
-        this.parts.fresh.ensureFresh(shard, level, { ...stored, deadlineMillis }),
+      const checks = shardsOf(requests).map(({ shard, deadlineMillis, wait }) =>
+        this.parts.fresh.ensureFresh(shard, level, { ...stored, deadlineMillis, wait }),
       );
       await Promise.all(checks);
       const outcomes = await this.readInSequence(requests, (one) => this.readBounded(one, level));
@@ -168,7 +170,7 @@ export class LevelReads {
   /** Reads again if the data has become too old during the read. */
   private async readBounded(request: ReadRequest, level: BoundedLevel): Promise<ReadState> {
     const { fresh, staleness } = this.parts;
-    const { shard, deadlineMillis } = request;
+    const { shard, deadlineMillis, wait } = request;
     // A stored event that is not applied is missing from the value. So for such an entity, only applied events count.
     const which = async (): Promise<CursorKind> =>
       (await this.parts.hasUnapplied(request)) ? 'applied' : 'stored';
@@ -183,7 +185,7 @@ export class LevelReads {
         );
       if (isFresh) return read;
       this.throwAfterDeadline(request, level, stalenessMillis);
-      await fresh.ensureFresh(shard, level, { which, deadlineMillis });
+      await fresh.ensureFresh(shard, level, { which, deadlineMillis, wait });
     }
   }
 }

@@ -10,6 +10,7 @@ import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/s
 import type { Staleness } from '../anti-entropy/staleness.js';
 import { placesToDecide } from '../shard/committed-entities.js';
 import type { Sessions } from './sessions.js';
+import type { Wait } from '../overload/waiting-calls.js';
 
 export interface ReadOutcome {
   readonly entity: EntityRef;
@@ -49,12 +50,13 @@ export interface ReadRequest {
   readonly session: SessionCursors;
   readonly level: Level;
   readonly deadlineMillis: number;
+  readonly wait: Wait;
   /** See `CallOptions`. */
   readonly failsFast?: boolean | undefined;
 }
 
 /** The state that was read. */
-export interface ReadState extends Omit<ReadRequest, 'level' | 'deadlineMillis' | 'failsFast'> {
+export interface ReadState extends Omit<ReadRequest, 'level' | 'deadlineMillis' | 'wait' | 'failsFast'> {
   /** True if the returned session token also covers the dependencies of the entity. */
   readonly causal: boolean;
   readonly state: EntityState;

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { ReadRequest, ReadOutcome } from './read-result.js';
 import { readTogether } from './read-together.js';
+import { uncountedWait } from '../overload/waiting-calls.js';
 
 const account: EntityType = {
   name: 'account',
@@ -12,6 +13,7 @@ const account: EntityType = {
   fields: new Map(),
 };
 const request = (id: string): ReadRequest => ({
+  wait: uncountedWait,
   type: account,
   entity: { type: 'account', id },
   shard: 0,

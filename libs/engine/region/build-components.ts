@@ -47,6 +47,7 @@ import { OperationsReader } from './operations-reader.js';
 import { Readiness } from './readiness.js';
 import { ShardSubscribers } from './shard-subscribers.js';
 import { StatusReader } from './status-reader.js';
+import { WaitingCalls } from '../overload/waiting-calls.js';
 
 export type Components = ReturnType<typeof buildComponents>['components'];
 
@@ -423,5 +424,10 @@ function createContext(
     types: catalog.types,
     progress: new ProgressSignal(ports.clock),
     jobs,
+    waitingCalls: new WaitingCalls({
+      limits: config.limits,
+      telemetry: ports.telemetry,
+      allRegions: config.allRegions,
+    }),
   };
 }

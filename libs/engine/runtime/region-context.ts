@@ -4,6 +4,7 @@ import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import type { JobFailures } from './job-failures.js';
 import type { ProgressSignal } from './signal.js';
+import type { WaitingCalls } from '../overload/waiting-calls.js';
 
 /** The catalog of the database, as far as this process has read it (PROTOCOL §12). */
 export interface ProcessCatalog {
@@ -36,4 +37,6 @@ export interface RegionContext
   readonly progress: ProgressSignal;
   /** Receives the result of each attempt of a background job. */
   readonly jobs: JobFailures;
+  /** Bounds the calls that wait for other regions. */
+  readonly waitingCalls: WaitingCalls;
 }

@@ -9,6 +9,8 @@
  *     a command begins         beginCommand            number of commands
  *     it is prepared           holdCommand             memory of commands
  *
+ * Calls that wait for another region may hold only a part of these limits: see `WaitingCalls`.
+ *
  * Invariants:
  * - Each amount that is taken is released once: by `end` for a request, and by `endCommand` for a command.
  * - A step that throws has taken nothing.
@@ -21,6 +23,8 @@ import { RequestQueue } from '../overload/request-queue.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
+import { commandOverheadBytes } from '../overload/waiting-calls.js';
+import type { RequestTicket } from '../ports/commands.js';
 
 /** Reads and writes of clients, and requests of operators, which have a reserve of their own. */
 export type RequestClass = 'read' | 'write' | 'operate';
@@ -35,7 +39,7 @@ export interface AdmissionParts {
 }
 
 /** An accepted request, until it ends. */
-export interface AdmittedRequest {
+export interface AdmittedRequest extends RequestTicket {
   /**
    * More bytes of its body have arrived.
    *
@@ -58,9 +62,6 @@ export interface AdmittedRequest {
   /** Frees its place. Further calls do nothing. */
   end(): void;
 }
-
-/** Memory of the promises and closures of a command in progress. */
-const waitingCommandBytes = 3_200;
 
 /** Window of the moving average of commands per write request. */
 const averagedWritesMax = 128;
@@ -143,6 +144,10 @@ export class Admission {
       countedBytes += more;
     };
     return {
+      client,
+      bodyBytes: () => countedBytes,
+      // A read that waits does not load the database, so it must not hold back the client's other reads.
+      beginWaiting: () => leaveQueue?.(),
       addBytes,
       awaitTurn: (start, reject) => {
         if (kind === 'operate') return start(0);
@@ -190,7 +195,7 @@ export class Admission {
    * @throws OperatingError overloaded
    */
   holdCommand(client: string, { bytes }: Pick<PreparedCommand, 'bytes'>): number {
-    const counted = Math.min(waitingCommandBytes + bytes, this.commandBytes.max);
+    const counted = Math.min(commandOverheadBytes + bytes, this.commandBytes.max);
     // `endCommand` counts this rejection in the metric, so `rejection` would count it twice.
     if (!this.commandBytes.take(client, counted))
       throw new OperatingError('overloaded', details.commands(client));
@@ -201,7 +206,13 @@ export class Admission {
   endCommand(client: string, error?: unknown, heldBytes = 0): void {
     this.commandBytes.release(client, heldBytes);
     this.commands.release(client);
-    if (error instanceof OperatingError && error.code === 'overloaded') this.countRejection('commands');
+    // `WaitingCalls` counts its own rejections.
+    if (
+      error instanceof OperatingError &&
+      error.code === 'overloaded' &&
+      error.properties.limit !== 'waiting'
+    )
+      this.countRejection('commands');
   }
 
   /** Requests of clients, without those of operators, and all commands. */

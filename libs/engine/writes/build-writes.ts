@@ -39,6 +39,7 @@ export function buildWrites(
     ownedShards,
     owners,
     decider,
+    transfers,
     majority,
     strongCommands,
     processRequests,

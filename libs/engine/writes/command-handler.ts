@@ -42,6 +42,7 @@ import { requiredAcks } from './required-acks.js';
 import { checkMutationId, validateCommand } from './validate-command.js';
 import { WriteResult } from './write-result.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Wait } from '../overload/waiting-calls.js';
 
 export interface CommandHandlerParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
@@ -107,20 +108,30 @@ export class CommandHandler {
       try {
         const write = this.identify(command, options);
         answer.hold(write.prepared);
-        const complete = async (): Promise<WriteOutcome> => {
-          await this.parts.router.waitForMajority(write.shard, write.prepared, write);
-          await this.waitForSession(write);
-          const decided = await this.parts.router.decide(write.shard, write.prepared, write);
-          const hasEvents = decided.replayed || !storesNothing(command);
-          const confirmed = hasEvents ? await this.waitForAcks(write, decided) : [];
-          return this.outcomeOf(write, decided, confirmed);
-        };
+        const complete = (): Promise<WriteOutcome> =>
+          this.context.waitingCalls.forCommand(write.prepared, options.ticket, (wait) =>
+            this.complete(write, wait),
+          );
         if (this.isSimple(write)) this.decideInNextBatch(write, answer, complete);
         else answer.follow(complete());
       } catch (error) {
         answer.fail(error);
       }
     });
+  }
+
+  /** Steps 3 to 5. A write that will wait for other regions takes its place first, so a rejected one stores nothing. */
+  private async complete(write: Write, wait: Wait): Promise<WriteOutcome> {
+    const { router } = this.parts;
+    const { command, shard, prepared, deadlineMillis, failsFast } = write;
+    const routing = { deadlineMillis, failsFast, wait };
+    if (write.acksNeeded > 0 && !storesNothing(command)) wait.begin();
+    await router.waitForMajority(shard, prepared, routing);
+    await this.waitForSession(write, wait);
+    const decided = await router.decide(shard, prepared, routing);
+    const hasEvents = decided.replayed || !storesNothing(command);
+    const confirmed = hasEvents ? await this.waitForAcks(write, decided) : [];
+    return this.outcomeOf(write, decided, confirmed);
   }
 
   /**
@@ -195,10 +206,10 @@ export class CommandHandler {
    *
    * @throws OperatingError not_caught_up
    */
-  private async waitForSession({ command, session, deadlineMillis }: Write): Promise<void> {
+  private async waitForSession({ command, session, deadlineMillis }: Write, wait: Wait): Promise<void> {
     const causal = command.consistency === 'causal';
     if (session.size > 0)
-      await this.parts.cursors.waitUntilCovered(session, causal ? 'causal' : 'stored', deadlineMillis);
+      await this.parts.cursors.waitUntilCovered(session, causal ? 'causal' : 'stored', deadlineMillis, wait);
   }
 
   /**

@@ -30,17 +30,24 @@ import { withTimeout } from '../runtime/with-timeout.js';
 import { partsOf, type PreparedCommand } from '../shard/prepared-command.js';
 import { requiredAcks } from './required-acks.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Wait } from '../overload/waiting-calls.js';
+import type { EscrowTransfers } from '../escrow/escrow-transfers.js';
 
 export interface CommandRouterParts {
   readonly processRequests: ProcessRequests;
   readonly ownedShards: OwnedShards;
   readonly owners: ShardOwners;
   readonly decider: CommandDecider;
+  readonly transfers: Pick<EscrowTransfers, 'hasEscrow'>;
   readonly majority: MajorityContact;
   readonly strongCommands: StrongCommands;
 }
 
-interface RoutedCommand extends MajorityWait {
+interface Routing extends MajorityWait {
+  readonly wait: Wait;
+}
+
+interface RoutedCommand extends Routing {
   readonly shard: number;
   readonly command: PreparedCommand;
   /** Another process of this region has forwarded it. It is not forwarded again. */
@@ -58,6 +65,12 @@ const ownerPauseMillis = 25;
 
 /** Extra time for the owner of a shard, so that a specific error can win over "deadline exceeded". */
 const ownerAnswerMillis = 20;
+
+/**
+ * The time that the owner of a shard gets for a write of a bounded counter, if this process has no place for another
+ * waiting call. It is enough for a local commit.
+ */
+const localEscrowMillis = 500;
 
 /**
  * The place where an attempt is decided: by this process, by the leader in another region, or by the process that owns
@@ -79,12 +92,13 @@ export class CommandRouter {
    * Lets a strong command wait until a majority of the voters is reachable. It does nothing unless this process owns
    * the shard, because only the owner knows whether a type is strong at the moment.
    *
-   * @throws OperatingError no_majority
+   * @throws OperatingError no_majority, overloaded
    */
-  async waitForMajority(shard: number, command: PreparedCommand, wait: MajorityWait): Promise<void> {
+  async waitForMajority(shard: number, command: PreparedCommand, routing: Routing): Promise<void> {
     const { ownedShards, majority } = this.parts;
-    if (ownedShards.stateOf(shard) && this.consistencyOf(shard, command) === 'strong')
-      await majority.wait([shard], wait);
+    if (!ownedShards.stateOf(shard) || this.consistencyOf(shard, command) !== 'strong') return;
+    routing.wait.begin();
+    await majority.wait([shard], routing);
   }
 
   /**
@@ -95,9 +109,9 @@ export class CommandRouter {
   decide(
     shard: number,
     command: PreparedCommand,
-    { deadlineMillis, failsFast }: MajorityWait,
+    { deadlineMillis, failsFast, wait }: Routing,
   ): Promise<DecidedCommand> {
-    return this.decideWithRetries({ shard, command, deadlineMillis, failsFast, isForwarded: false });
+    return this.decideWithRetries({ shard, command, deadlineMillis, failsFast, wait, isForwarded: false });
   }
 
   /** Decides a command that another process of this region has forwarded. A rejection is in the response. */
@@ -106,13 +120,15 @@ export class CommandRouter {
     waitMillis,
     failsFast,
   }: Extract<LocalMessage, { readonly kind: 'command' }>): Promise<Uint8Array> {
-    const { hashing, clock, log, telemetry, types } = this.context;
+    const { hashing, clock, log, telemetry, types, waitingCalls } = this.context;
     telemetry.count('forwarded_commands_total');
     const deadlineMillis = clock.monotonicMillis() + waitMillis;
     const shard = shardOfEntity(command.entity, { shards: log.identity.shards, types });
     try {
-      await this.waitForMajority(shard, command, { deadlineMillis, failsFast });
-      const outcome = await this.decideWithRetries({ shard, command, deadlineMillis, isForwarded: true });
+      const outcome = await waitingCalls.forCommand(command, undefined, async (wait) => {
+        await this.waitForMajority(shard, command, { deadlineMillis, failsFast, wait });
+        return this.decideWithRetries({ shard, command, deadlineMillis, wait, isForwarded: true });
+      });
       return encodeResponse({ kind: 'outcome', outcome }, hashing);
     } catch (error) {
       if (error instanceof OperatingError) return encodeRejection(error, hashing);
@@ -171,16 +187,17 @@ export class CommandRouter {
 
   private attempt(routed: RoutedCommand, destination: Destination): Promise<DecidedCommand> {
     if (destination === 'owner') return this.forward(routed);
-    const { shard, command, deadlineMillis } = routed;
-    return this.consistencyOf(shard, command) === 'strong'
-      ? this.decideAtLeader(shard, command, deadlineMillis)
-      : this.parts.decider.decide(shard, command, deadlineMillis);
+    const { shard, command, deadlineMillis, wait } = routed;
+    if (this.consistencyOf(shard, command) === 'eventual')
+      return this.parts.decider.decide(shard, command, deadlineMillis);
+    wait.begin();
+    return this.decideAtLeader(shard, command, deadlineMillis);
   }
 
   /** Waits until another attempt may succeed. `undefined`: the error is final. */
   private waitAfter(
     error: OperatingError,
-    { shard, command, isForwarded }: RoutedCommand,
+    { shard, command, wait, isForwarded }: RoutedCommand,
     destination: Destination,
     leftMillis: number,
   ): Promise<unknown> | undefined {
@@ -195,10 +212,12 @@ export class CommandRouter {
     }
     // Another process or region that rejects the command has already waited for what it is missing.
     if (destination === 'owner') return undefined;
+    // The move of a type needs other regions.
+    if (error.code === 'type_moving') wait.begin();
     // If this process has lost the shard meanwhile, the next attempt goes to the new owner.
     const waiting = strongCommands.waitForLeader(error, [shard], leftMillis);
     if (waiting || destination === 'leader') return waiting;
-    return decider.waitAfter(error, { shard, command }, leftMillis);
+    return decider.waitAfter(error, { shard, command, wait }, leftMillis);
   }
 
   private decideAtLeader(
@@ -240,16 +259,28 @@ export class CommandRouter {
   }
 
   /**
+   * Takes a place for a command that may wait at the owner of its shard, because its request stays in this process.
+   * Only the owner knows whether it will wait, so the schema decides.
+   *
+   * @returns the deadline for the owner
+   * @throws OperatingError overloaded
+   */
+  private beginForwardedWait({ command, deadlineMillis, wait }: RoutedCommand): number {
+    const { clock, types } = this.context;
+    if (command.run || types.get(command.entity.type)?.consistency === 'strong') wait.begin();
+    else if (this.parts.transfers.hasEscrow(command) && !wait.tryBegin())
+      return Math.min(deadlineMillis, clock.monotonicMillis() + localEscrowMillis);
+    return deadlineMillis;
+  }
+
+  /**
    * Sends a command to the process of this region that owns its shard.
    *
    * @throws OperatingError
    */
-  private async forward({
-    shard,
-    command,
-    deadlineMillis,
-    failsFast = false,
-  }: RoutedCommand): Promise<DecidedCommand> {
+  private async forward(routed: RoutedCommand): Promise<DecidedCommand> {
+    const { shard, command, failsFast = false } = routed;
+    const deadlineMillis = this.beginForwardedWait(routed);
     const { clock, log } = this.context;
     const { owners, processRequests } = this.parts;
     const address = owners.addressOf(shard);

@@ -47,7 +47,8 @@ export class LiveService {
   async sync(caller: Caller, body: unknown): Promise<SyncResponse> {
     const { context } = this;
     const request = readSyncRequest(body, caller.user);
-    const budget = this.budgets.of(caller.user).syncs;
+    const needsOtherRegions = request.changes.length > 0 && context.facts.isStrong(request.type);
+    const budget = this.budgets.of(caller.user)[needsOtherRegions ? 'strongSyncs' : 'syncs'];
     if (budget.waitingCount >= waitingSyncsMax) throw tooManyRequests();
     const sync = new EntitySync(
       context,

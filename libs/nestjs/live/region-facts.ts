@@ -29,6 +29,7 @@ interface Probe {
 export class RegionFacts {
   private readonly types = new Map<RegionClient, Types>();
   private readonly probes = new Map<RegionClient, Probe>();
+  private strongTypes: ReadonlySet<string> = new Set();
 
   constructor(private readonly clock: Clock) {}
 
@@ -46,6 +47,11 @@ export class RegionFacts {
     const cached = this.cachedTypes(region)?.fields.get(type);
     if (cached && expected.every((name) => Object.hasOwn(cached, name))) return cached;
     return (await this.loadTypes(region, signal)).fields.get(type);
+  }
+
+  /** Whether the type was strong in the last description that any region has sent. */
+  isStrong(type: string): boolean {
+    return this.strongTypes.has(type);
   }
 
   /** Upper bound on the age of changes that the region is missing, in milliseconds; `null` if it is unknown. */
@@ -86,6 +92,9 @@ export class RegionFacts {
     const fields = new Map(described.map((type) => [type.name, fieldsForBrowsers(type)]));
     const types = { sinceMillis: this.clock.monotonicMillis(), fields };
     this.types.set(region, types);
+    this.strongTypes = new Set(
+      described.filter((type) => type.consistency === 'strong').map(({ name }) => name),
+    );
     return types;
   }
 }

@@ -83,8 +83,11 @@ export class WorkBudget {
   }
 }
 
-/** Separate budgets, so that the lists of a user do not delay that user's changes. */
-export type UserBudget = Readonly<Record<'syncs' | 'streams' | 'streamRules', WorkBudget>>;
+/**
+ * Separate budgets, so that the lists of a user do not delay that user's changes. Changes of strong types wait for other
+ * regions, so they have a budget of their own too.
+ */
+export type UserBudget = Readonly<Record<'syncs' | 'strongSyncs' | 'streams' | 'streamRules', WorkBudget>>;
 
 export const streamRulesMax = 16;
 
@@ -104,6 +107,7 @@ export class UserBudgets {
     const budget = budgets.get(user) ?? {
       // A client has 64 connections to a region.
       syncs: new WorkBudget(clock, 8, 20_000),
+      strongSyncs: new WorkBudget(clock, 8, 20_000),
       streams: new WorkBudget(clock, 2, 50_000),
       streamRules: new WorkBudget(clock, streamRulesMax),
     };

@@ -302,6 +302,20 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
       .poll(() => sendOverHttp(us.base, 'GetEntity', { ...read, headers: strongly }))
       .toHaveProperty('body.value');
   },
+  async overloaded(send) {
+    const regions = await MemoryApiServers.started([], { us: schema, eu: schema }, { requestsMax: 8 });
+    const isolated = await listen(regions);
+    onTestFinished(() => regions.stop());
+    onTestFinished(() => isolated.grpc.close());
+    regions.cut();
+    const read = { path: cart('1'), headers: { ...patiently, 'atoll-consistency': 'quorum' } };
+    const waiting = Array.from({ length: 4 }, () => sendOverHttp(isolated.base, 'GetEntity', read));
+    await expect.poll(() => regions.at('us').process.admission.inProgress.requests).toBe(waiting.length);
+    await send('GetEntity', read, isolated);
+    await prepare('ChangeEntity', { path: cart('1'), body: view }, isolated.base);
+    regions.heal();
+    await Promise.all(waiting);
+  },
   unavailable: (send) => readAfter(send, { kind: 'bootstrapping', bootstrap: {} }),
   database_replaced: (send) => readAfter(send, { kind: 'loss-found', loss: 'it is empty' }),
 };

@@ -221,7 +221,7 @@ describe('a client that uses up its share', () => {
     expect(inProgress().bytes).toBeLessThanOrEqual(limitsDefault.requestBytesMax);
   });
 
-  it('of commands is rejected, while others write', async () => {
+  it('of waiting commands is rejected, while it and others write locally', async () => {
     apiServers.cut();
     const change = { type: 'cart', id: 'acks', operations: [{ field: 'views', op: 'increment', by: 1 }] };
     // No region confirms these writes, so they wait.
@@ -230,15 +230,15 @@ describe('a client that uses up its share', () => {
       body: JSON.stringify({ changes: Array.from({ length: 2 * commandsMax }, () => change) }),
       headers: { ...headersOf('busy'), 'atoll-acks': 'all', 'atoll-max-wait': '30000' },
     });
-    await vi.waitFor(() => expect(inProgress().commands).toBe(commandsMax), waitMillisMax);
-    expect((await write('busy')).body.code).toBe('overloaded');
+    await vi.waitFor(() => expect(inProgress().commands).toBe(commandsMax / 2), waitMillisMax);
+    expect((await write('busy')).status).toBe(200);
     for (let at = 0; at < 10; at += 1) expect((await write('modest')).status).toBe(200);
     apiServers.heal();
     const { outcomes } = (await waiting).body;
     const rejected = outcomes.filter(
       ({ error }: { error?: { code: string } }) => error?.code === 'overloaded',
     );
-    expect(rejected).toHaveLength(commandsMax);
+    expect(rejected).toHaveLength(1.5 * commandsMax);
   });
 
   it('of change feeds is rejected, while others open theirs', async () => {

@@ -523,6 +523,20 @@ describe('a queued update after a delete of the same browser', () => {
 });
 
 describe('the budget of a user', () => {
+  it('has room for local changes while changes of a strong type wait for another region', async () => {
+    const { sync, us } = startService({ ...allowAll, contract: allowAll.item });
+    await sync('local');
+    servers.cut();
+    const change = vi.spyOn(us, 'change');
+    let endedCount = 0;
+    const countEnd = (): number => (endedCount += 1);
+    for (let at = 0; at < 16; at += 1)
+      sync(`waiting-${at}`, [update(like)], {}, 'ada', 'contract').then(countEnd, countEnd);
+    await expect.poll(() => change.mock.calls.length).toBeGreaterThanOrEqual(8);
+    expect(await sync('local', [update(like)])).toMatchObject({ value: { likes: 1 } });
+    expect(endedCount).toBe(0);
+  });
+
   it('delays requests after 15,000 operations, although their responses are small', async () => {
     const { sync, advance } = startService();
     for (let count = 0; count < 15; count += 1)

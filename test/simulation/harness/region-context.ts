@@ -1,3 +1,4 @@
+import { WaitingCalls } from '@atoll/engine/overload/waiting-calls.js';
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
 import { JobFailures } from '@atoll/engine/runtime/job-failures.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
@@ -19,6 +20,11 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
     telemetry,
     progress: new ProgressSignal(clock),
     jobs: new JobFailures({ clock, telemetry }),
+    waitingCalls: new WaitingCalls({
+      limits: limitsDefault,
+      telemetry,
+      allRegions: given.allRegions ?? ['eu'],
+    }),
     limits: limitsDefault,
     timing: timingDefault,
     auth: testAuth('eu'),

@@ -29,12 +29,13 @@ export function contextOf(request: ApiRequest): RequestContext {
 }
 
 function readContext(request: ApiRequest): RequestContext {
-  const { method, body, headers, id: requestId, caller, queuedMillis } = request;
+  const { method, body, headers, id: requestId, caller, ticket, queuedMillis } = request;
   if (method === 'DELETE' && body !== undefined && body !== null)
     throw new OperatingError('invalid_request', 'DELETE takes no body.');
   return readRequestContext({
     requestId,
     caller,
+    ticket,
     queuedMillis,
     names: Object.keys(headers),
     header: (name) => headerOf(request, name),
