@@ -1,4 +1,5 @@
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
+import type { OverloadPlan } from './benchmarks/overload.js';
 import type { Contender } from './contender.js';
 import type { LinePlot } from './line-plot.js';
 import type { LoadResult } from './load/generator.js';
@@ -30,13 +31,15 @@ export interface BenchmarkContext {
     readonly systems?: readonly string[];
     readonly rounds?: number;
     readonly seconds?: number;
+    readonly warmUpSeconds?: number;
+    readonly inFlight?: number;
   };
   /** The root of another checkout, which is built. It is a contender of `latency`, `ordinary-load` and `overload`. */
   readonly baseline: string | undefined;
   /** Replaces parts of the plan of `ordinary-load`. */
   readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
   /** Replaces parts of the plan of `overload`. */
-  readonly overload: { readonly seconds?: number; readonly rounds?: number; readonly timesCapacity?: number };
+  readonly overload: Partial<OverloadPlan>;
   /** Replaces the size of `growth`. */
   readonly growth: { readonly entities?: number };
   /** Replaces the size of `soak`. */

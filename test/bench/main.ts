@@ -14,7 +14,7 @@ import {
 import { catchUpBenchmark, catchUpComparisons, mixDefault } from './benchmarks/catch-up.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
 import { ordinaryLoadBenchmark } from './benchmarks/ordinary-load.js';
-import { overloadBenchmark } from './benchmarks/overload.js';
+import { overloadBenchmark, senderKinds } from './benchmarks/overload.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
@@ -56,9 +56,14 @@ const usage = `usage: npm run bench -- [options]
   --system LIST    for latency: some of atoll,floor,logical,cassandra (default: the first three).
                    Cassandra needs Java 17, and Maven to download it
   --baseline DIR   for latency, ordinary-load and overload: compare with the built checkout of Atoll in DIR
-  --seconds N      for overload: length of each phase (default 30);
+  --seconds N      for overload: length of each load (default 30);
                    for latency: length of each rate (default 60, or until it has 10000 samples)
-  --times N        for overload: the load, as a multiple of the capacity (default 2)
+  --warm-up N      seconds of the warm-up: for overload (default 30), and for latency (default: until it settles)
+  --in-flight N    for latency and overload: concurrent calls at the highest rate (default 256)
+  --times LIST     for overload: the loads, as multiples of the capacity (default 2,3)
+  --sender LIST    for overload: some of client,unshared,http,haproxy (default client). The first gives the capacity
+  --clients LIST   for overload: numbers of clients (default 1,40). The first gives the capacity
+  --cold           for overload: restart the region's process before each load
   --changes N      for soak: acknowledged changes (default 2000000)
   --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000);
                    for growth: entities that it loads (default 1000000)
@@ -89,7 +94,12 @@ function readArguments() {
       system: { type: 'string', multiple: true },
       baseline: { type: 'string' },
       seconds: { type: 'string' },
-      times: { type: 'string' },
+      'warm-up': { type: 'string' },
+      'in-flight': { type: 'string' },
+      times: { type: 'string', multiple: true },
+      sender: { type: 'string', multiple: true },
+      clients: { type: 'string', multiple: true },
+      cold: { type: 'boolean', default: false },
       changes: { type: 'string' },
       entities: { type: 'string' },
       partition: { type: 'string' },
@@ -139,17 +149,27 @@ function readArguments() {
     ...(fixedRates.length > 0 && { rates: fixedRates }),
     ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
   };
-  const overload = {
-    ...(values.seconds !== undefined && { seconds: readCount('--seconds', values.seconds) }),
+  const { seconds, 'warm-up': warmUp, 'in-flight': inFlight } = values;
+  const timing = {
+    ...(seconds !== undefined && { seconds: readCount('--seconds', seconds) }),
+    ...(warmUp !== undefined && { warmUpSeconds: readCount('--warm-up', warmUp) }),
+    ...(inFlight !== undefined && { inFlight: readCount('--in-flight', inFlight) }),
     ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
-    ...(values.times !== undefined && { timesCapacity: readCount('--times', values.times) }),
   };
-  const latency = {
-    rates,
-    systems: readList(values.system),
-    rounds: catchUp.rounds,
-    seconds: overload.seconds,
+  const times = readList(values.times)?.map((text) => readCount('--times', text));
+  const clients = readList(values.clients)?.map((text) => readCount('--clients', text));
+  const senders = readList(values.sender);
+  const unknownSender = senders?.find((kind) => !senderKinds.includes(kind));
+  if (unknownSender !== undefined)
+    throw new Error(`--sender: expected one of ${senderKinds.join(', ')}, got "${unknownSender}"`);
+  const overload = {
+    ...timing,
+    ...(times && { times }),
+    ...(clients && { clients }),
+    ...(senders && { senders }),
+    isCold: values.cold,
   };
+  const latency = { ...timing, rates, systems: readList(values.system) };
   const unknownSystem = latency.systems?.find((key) => !Object.hasOwn(systems, key));
   if (unknownSystem !== undefined)
     throw new Error(`--system: expected one of ${Object.keys(systems).join(', ')}, got "${unknownSystem}"`);

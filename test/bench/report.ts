@@ -54,6 +54,12 @@ export function costCells(slices: readonly { readonly costs?: EventCosts }[]): T
   return Object.fromEntries(cells) as TableRow['cells'];
 }
 
+/** One line, for a result that is printed before its table is complete. */
+export function renderRow({ contender, cells }: TableRow): string {
+  const figures = Object.entries(cells).map(([name, value]) => `${name} ${value}`);
+  return `${contender}: ${figures.join(', ')}`;
+}
+
 /** Columns in the order of their first use, without empty ones. */
 function renderTable(rows: readonly TableRow[]): string {
   const names = new Set(rows.flatMap(({ cells }) => Object.keys(cells)));

@@ -98,11 +98,16 @@ function expectEachWriteTimed(figures: Readonly<Record<string, unknown>>): void 
   expect(figures['failures']).toEqual([]);
   const measurements = figures['measurements'] as readonly Measurement[];
   expect(measurements.map(({ system, rate }) => `${system}, ${rate}`)).toEqual(
-    ['Atoll', 'floor', 'logical replication'].flatMap((system) => [`${system}, 50`, `${system}, highest`]),
+    ['Atoll', 'floor', 'logical replication'].flatMap((system) => [
+      `${system}, 50`,
+      `${system}, highest`,
+      ...(system === 'Atoll' ? ['Atoll, highest reads'] : []),
+    ]),
   );
   for (const { system, rate, count, replication } of measurements) {
-    expect(replication?.missing, system).toBe(0);
-    if (rate !== 'highest') expect([count, replication?.lagMillis.count], system).toEqual([15, 15]);
+    if (rate === 'highest reads') expect(count).toBeGreaterThan(0);
+    else expect(replication?.missing, system).toBe(0);
+    if (typeof rate === 'number') expect([count, replication?.lagMillis.count], system).toEqual([15, 15]);
   }
 }
 
@@ -129,6 +134,11 @@ describe('the benchmarks', () => {
         if (name === 'latency') expectEachWriteTimed(figures);
         if (name === 'growth')
           expect(targets.find(({ what }) => what === 'failed steps')?.measured, notes.join('\n')).toBe('0');
+        if (name === 'overload')
+          expect(
+            targets.find(({ what }) => what === 'loads without a result')?.measured,
+            notes.join('\n'),
+          ).toBe('0');
         if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
       }
     },

@@ -11,7 +11,7 @@ import {
 } from '../benchmark.js';
 import { errorCount, type LoadResult } from '../load/generator.js';
 import { singleWritesText } from '../load/single-writes.js';
-import { startProxy } from '../load/start-load.js';
+import { clientOf, startSender } from '../load/start-load.js';
 import type { RegionSettings } from '../region/region-settings.js';
 import { regionSettings, startCheckout, untilSameCursors, type Service } from '../region/regions.js';
 import { query } from '../servers.js';
@@ -89,7 +89,9 @@ function rowOf(contender: string, rounds: readonly Round[], load: string): Table
 async function measureRound(context: BenchmarkContext, root: string, count: number, plan: Plan) {
   const { near, far, third } = context.servers;
   const settings = await regionSettings(context, [near, far, ...(count === 3 ? [third] : [])]);
-  const writes = await startProxy(context, settings, connectionsMax);
+  const [first] = settings;
+  const writes = await startSender(context, { http: first.http, connectionsMax });
+  const client = await startSender(context, clientOf(root, [first], { direct: false }));
   const regions = await Promise.all(
     settings.map(async (one, at): Promise<Measured> => {
       const place = [near, far][at] ?? third;
@@ -107,16 +109,16 @@ async function measureRound(context: BenchmarkContext, root: string, count: numb
   };
 
   const { seconds } = plan;
-  const first = await writes.run({ perSecond: middleRate, seconds: plan.firstSeconds });
+  const cold = await writes.run({ perSecond: middleRate, seconds: plan.firstSeconds });
   await writes.run({ perSecond: warmUpRate, seconds: plan.warmUpSeconds });
   await untilSameCursors(settings);
   const round: Record<string, Figures> = {};
   for (const perSecond of plan.rates)
     round[`${perSecond}/s`] = await perWrite(() => writes.run({ perSecond, seconds }));
-  const ofClient = () => writes.runClient({ perSecond: middleRate, seconds });
+  const ofClient = () => client.run({ perSecond: middleRate, seconds });
   await ofClient();
   round[`${middleRate}/s, client library`] = await perWrite(ofClient);
-  round[`${middleRate}/s, first seconds`] = figuresOf(first);
+  round[`${middleRate}/s, first seconds`] = figuresOf(cold);
   const before = await readCounters(context, regions);
   await sleep((seconds / 2) * 1000);
   round['idle second'] = differences(before, await readCounters(context, regions), seconds / 2);

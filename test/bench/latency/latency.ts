@@ -1,17 +1,20 @@
 import { alternate, none, withCleanUp, type Benchmark, type BenchmarkContext } from '../benchmark.js';
-import { errorCount } from '../load/generator.js';
-import { singleWritesText } from '../load/single-writes.js';
+import { errorCount, inFlightDefault } from '../load/generator.js';
+import { singleWritesText, type WritesResult } from '../load/single-writes.js';
+import { renderRow } from '../report.js';
 import { p99SamplesMin, p99SecondsMin } from '../statistics.js';
 import { measureWindow } from './measure-window.js';
 import { comparisonsOf, flawsOf, lagTargetsOf, plotOf, rowOf, type Measurement } from './report-latency.js';
-import { checkoutSystem, connectionsMax, publishIntervalMillis, systems, type System } from './systems.js';
+import { checkoutSystem, publishIntervalMillis, systems, type System } from './systems.js';
 import { warmUp } from './warm-up.js';
 
-/** `highest` keeps a write in flight on each connection. */
 const plans = {
   full: { rates: [80, 200, 370, 1_000, 'highest'], seconds: undefined, warmUp: {} },
   smoke: { rates: [50, 'highest'], seconds: 0.3, warmUp: { perSecond: 50, stepsMax: 1 } },
 } as const;
+
+/** Saturation runs other code than a fixed rate, so it gets its own warm-up: this share of the first one. */
+const saturatedWarmUpShare = 1 / 3;
 
 const systemsDefault: readonly string[] = ['atoll', 'floor', 'logical'];
 
@@ -61,7 +64,7 @@ export const latencyBenchmark: Benchmark = {
       rows: [...Map.groupBy(measurements, ({ rate }) => rate).values()].flat().map(rowOf),
       targets: [
         none('systems that failed', failures.length),
-        none('writes that failed', sum(errorCount)),
+        none('calls that failed', sum(errorCount)),
         none(
           'writes that did not arrive',
           sum(({ replication }) => replication?.missing ?? 0),
@@ -77,8 +80,8 @@ export const latencyBenchmark: Benchmark = {
       notes: [
         ...failures,
         ...comparisonsOf(measurements),
-        'write, lag and late: p50/p99/max, from the time at which a write was due. At the highest rate: only the p50 of a write',
-        'CPU: per write, of both regions with their servers. Full GCs: in the writer/receiver/load generator',
+        'write, lag and late: p50/p99/max, from the time at which a write was due',
+        'CPU: per call, of both regions with their servers. Full GCs: in the writer/receiver/load generator',
       ],
       plot: plotOf(measurements),
       figures: { publishIntervalMillis, ...findings },
@@ -89,31 +92,42 @@ export const latencyBenchmark: Benchmark = {
 async function measureSystem(context: BenchmarkContext, system: System, round: number, findings: Findings) {
   const plan = plans[context.scale];
   const { rates = plan.rates, seconds = plan.seconds } = context.latency;
+  const { warmUpSeconds, inFlight = inFlightDefault } = context.latency;
   const running = await system.start(context);
+  const { generator } = running;
   const stepSeconds = Math.min(system.warmUp.stepSeconds, seconds ?? Infinity);
-  const warm = await warmUp({ ...system.warmUp, ...plan.warmUp, stepSeconds }, async (load) => {
-    const step = await running.generator.run(load);
-    const median = step.latencyMillis.p50.toFixed(1);
-    context.progress(`${system.name} warms up: p50 ${median} ms in ${load.seconds} s at ${load.perSecond}/s`);
-    return step;
-  });
+  const steps = warmUpSeconds && Math.ceil(warmUpSeconds / stepSeconds);
+  const fixedLength = steps === undefined ? {} : { stepsMin: steps, stepsMax: steps };
+  const warm = await warmUp(
+    { ...system.warmUp, ...plan.warmUp, ...fixedLength, stepSeconds },
+    async (load) => {
+      const step = await generator.run(load);
+      const median = step.latencyMillis.p50.toFixed(1);
+      context.progress(
+        `${system.name} warms up: p50 ${median} ms in ${load.seconds} s at ${load.perSecond}/s`,
+      );
+      return step;
+    },
+  );
   findings.warmUps.push({ system: system.name, round, ...warm });
 
-  // Saturation comes last, because a process is slower for a while after it.
-  for (const rate of rates.toSorted((a, b) => Number(a === 'highest') - Number(b === 'highest'))) {
-    const load =
-      rate === 'highest'
-        ? { inFlight: connectionsMax, seconds: seconds ?? p99SecondsMin }
-        : { perSecond: rate, seconds: seconds ?? Math.max(p99SecondsMin, Math.ceil(p99SamplesMin / rate)) };
-    const measurement = {
-      system: system.name,
-      round,
-      rate,
-      ...(await measureWindow(context, running, load)),
-    };
+  const record = async (rate: Measurement['rate'], run: () => Promise<WritesResult>): Promise<void> => {
+    const measurement = { system: system.name, round, rate, ...(await measureWindow(context, running, run)) };
     findings.measurements.push(measurement);
-    const { contender, cells } = rowOf(measurement);
-    const figures = Object.entries(cells).map(([name, value]) => `${name} ${value}`);
-    context.print(`${contender}: ${figures.join(', ')}`);
+    context.print(renderRow(rowOf(measurement)));
+  };
+  for (const perSecond of rates.filter((rate) => rate !== 'highest')) {
+    const secondsDefault = Math.max(p99SecondsMin, Math.ceil(p99SamplesMin / perSecond));
+    await record(perSecond, () => generator.run({ perSecond, seconds: seconds ?? secondsDefault }));
   }
+
+  // Saturation comes last, because a process is slower for a while after it.
+  if (!rates.includes('highest')) return;
+  const warming = { inFlight, seconds: warm.seconds * saturatedWarmUpShare };
+  const saturated = { inFlight, seconds: seconds ?? p99SecondsMin };
+  await generator.run(warming);
+  await record('highest', () => generator.run(saturated));
+  if (system.hasReads !== true) return;
+  await generator.read(warming);
+  await record('highest reads', () => generator.read(saturated));
 }

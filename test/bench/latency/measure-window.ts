@@ -1,5 +1,4 @@
 import type { BenchmarkContext } from '../benchmark.js';
-import type { Load } from '../load/generator.js';
 import type { WritesResult } from '../load/single-writes.js';
 import { watchStealTime } from '../machine.js';
 import type { RunningSystem } from './systems.js';
@@ -12,11 +11,11 @@ export type MeasuredWindow = WritesResult & Counters & { readonly stealShare: nu
 export async function measureWindow(
   context: BenchmarkContext,
   system: RunningSystem,
-  load: Load,
+  run: () => Promise<WritesResult>,
 ): Promise<MeasuredWindow> {
   const before = await readCounters(context, system);
   const stealShare = watchStealTime();
-  const result = await system.generator.run(load);
+  const result = await run();
   const after = await readCounters(context, system);
   return {
     ...result,

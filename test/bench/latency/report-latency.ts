@@ -18,7 +18,8 @@ import { totalSeconds } from './warm-up.js';
 export interface Measurement extends MeasuredWindow {
   readonly system: string;
   readonly round: number;
-  readonly rate: Rate;
+  /** `highest` is the highest rate of writes. */
+  readonly rate: Rate | 'highest reads';
 }
 
 const lagTargets = { timesFloor: 2, lowRate: 80, lowRateMillis: 50 };
@@ -27,8 +28,10 @@ type Durations = (measurement: Measurement) => Percentiles | undefined;
 const writeOf: Durations = ({ latencyMillis }) => latencyMillis;
 const lagOf: Durations = ({ replication }) => replication?.lagMillis;
 
+const highestRates = { highest: 'highest rate of writes', 'highest reads': 'highest rate of reads' } as const;
+
 function labelOf({ rate, system, round }: Measurement): string {
-  return `${rate === 'highest' ? 'highest rate' : `${rate}/s`}, ${system}, round ${round}`;
+  return `${typeof rate === 'number' ? `${rate}/s` : highestRates[rate]}, ${system}, round ${round}`;
 }
 
 export function rowOf(measurement: Measurement): TableRow {
@@ -41,15 +44,15 @@ export function rowOf(measurement: Measurement): TableRow {
     contender: labelOf(measurement),
     cells: {
       // A closed loop sends nothing during a stall, so its tail would look too short.
-      ...(rate === 'highest'
-        ? { 'per s': known(count / seconds), 'write ms': known(latencyMillis.p50, 1) }
+      ...(typeof rate !== 'number'
+        ? { 'per s': known(count / seconds), 'p50 ms': known(latencyMillis.p50, 1) }
         : {
             'write ms': durations(latencyMillis),
             ...(replication && { 'lag ms': durations(replication.lagMillis) }),
             'late ms': durations(lateMillis),
           }),
       seconds: known(seconds),
-      writes: known(count),
+      calls: known(count),
       arrived: known(replication?.lagMillis.count ?? NaN),
       failed: known(errorCount(measurement)),
       'CPU ms': known(Object.values(cpuMicros).reduce((sum, micros) => sum + micros) / count / 1000, 2),
@@ -63,7 +66,7 @@ export function rowOf(measurement: Measurement): TableRow {
 
 /** Reasons why a p99 must not be published. */
 export function flawsOf(all: readonly Measurement[]): readonly string[] {
-  const paced = all.filter(({ rate }) => rate !== 'highest');
+  const paced = all.filter(({ rate }) => typeof rate === 'number');
   const short = paced.filter(
     ({ seconds, count, replication }) =>
       seconds < p99SecondsMin || Math.min(count, replication?.lagMillis.count ?? count) < p99SamplesMin,
@@ -108,7 +111,15 @@ export function comparisonsOf(all: readonly Measurement[]): readonly string[] {
     );
     return ratios.length === 0 ? [] : [`Atoll / ${other} at ${rate}/s: ${ratios.join(', ')}`];
   };
-  return [...others].flatMap((other) => fixedRatesOf(all).flatMap((rate) => compare(other, rate)));
+  const compareHighest = (other: string, rate: keyof typeof highestRates): readonly string[] => {
+    const ratio = ratioOf(all, other, rate, (measurement) => measurement.count / totalSeconds(measurement));
+    return ratio === undefined ? [] : [`Atoll / ${other}, ${highestRates[rate]}: ${ratioText(ratio)}`];
+  };
+  return [...others].flatMap((other) => [
+    ...fixedRatesOf(all).flatMap((rate) => compare(other, rate)),
+    ...compareHighest(other, 'highest'),
+    ...compareHighest(other, 'highest reads'),
+  ]);
 }
 
 export function plotOf(all: readonly Measurement[]): LinePlot {
@@ -129,10 +140,16 @@ export function plotOf(all: readonly Measurement[]): LinePlot {
 }
 
 function fixedRatesOf(all: readonly Measurement[]): readonly number[] {
-  return [...new Set(all.map(({ rate }) => rate))].filter((rate) => rate !== 'highest').sort((a, b) => a - b);
+  return [...new Set(all.map(({ rate }) => rate))]
+    .filter((rate) => typeof rate === 'number')
+    .sort((a, b) => a - b);
 }
 
-function roundsOf(all: readonly Measurement[], system: string, rate: number): readonly Measurement[] {
+function roundsOf(
+  all: readonly Measurement[],
+  system: string,
+  rate: Measurement['rate'],
+): readonly Measurement[] {
   return all.filter((measurement) => measurement.system === system && measurement.rate === rate);
 }
 
@@ -151,7 +168,7 @@ function pointsOf(all: readonly Measurement[], system: string, durationsOf: Dura
 function ratioOf(
   all: readonly Measurement[],
   other: string,
-  rate: number,
+  rate: Measurement['rate'],
   figureOf: (measurement: Measurement) => number | undefined,
 ): Spread | undefined {
   const ratios = roundsOf(all, systems.atoll.name, rate)

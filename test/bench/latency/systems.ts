@@ -6,12 +6,14 @@ import { collectorOptions } from '@atoll/region/config/collector-options.js';
 import { repositoryRoot } from '../../paths.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type Contender } from '../contender.js';
-import type { openProxyProcess } from '../load/proxy-process.js';
-import type { SingleWrites } from '../load/single-writes.js';
+import { inFlightDefault, type Load, type LoadResult } from '../load/generator.js';
+import type { openSenderProcess } from '../load/sender-process.js';
+import type { SenderSettings } from '../load/senders.js';
+import type { WritesResult } from '../load/single-writes.js';
+import { clientOf } from '../load/start-load.js';
 import type { ArrivalTable } from '../load/watch-arrivals.js';
 import type { openCassandra } from '../peers/cassandra.js';
 import type { FloorSettings, openFloor } from '../peers/floor.js';
-import type { RegionSettings } from '../region/region-settings.js';
 import { regionSettings, startCheckout } from '../region/regions.js';
 import { freeAddress, query } from '../servers.js';
 import type { WarmUp } from './warm-up.js';
@@ -22,17 +24,20 @@ export interface System {
   readonly warmUp: WarmUp;
   /** Absent: as many as the others. */
   readonly roundsMax?: number;
+  /** Whether it can read a document. Default: false. */
+  readonly hasReads?: boolean;
   start(context: BenchmarkContext): Promise<RunningSystem>;
 }
 
 export interface RunningSystem {
-  readonly generator: Contender<Pick<SingleWrites, 'run'>>;
+  readonly generator: Contender<{
+    run(load: Load): Promise<WritesResult>;
+    read(load: Load): Promise<LoadResult>;
+  }>;
   /** The Node process of each region, if it has one. */
   readonly writer?: Contender<object>;
   readonly receiver?: Contender<object>;
 }
-
-export const connectionsMax = 128;
 
 /** The regions inherit `ATOLL_PUBLISH_INTERVAL_MILLIS`, and the floor must publish at the same pace. */
 export const publishIntervalMillis = Number(
@@ -40,7 +45,7 @@ export const publishIntervalMillis = Number(
 );
 
 /** With these, V8 runs no full collection in the load generator, and small ones stay short. */
-const generatorOptions = ['--initial-old-space-size=1024', '--no-memory-reducer', '--max-semi-space-size=4'];
+const generatorOptions = ['--initial-old-space-size=1024', '--no-memory-reducer', '--max-semi-space-size=16'];
 
 const nodeWarmUp: WarmUp = { perSecond: 500, stepSeconds: 10, steadySteps: 1, stepsMin: 3, stepsMax: 12 };
 /** Java compiles for minutes, and its latency falls with pauses. */
@@ -51,15 +56,16 @@ export const systems = {
   atoll: checkoutSystem('Atoll', repositoryRoot),
   floor: { name: 'floor', warmUp: nodeWarmUp, start: startFloor },
   logical: { name: 'logical replication', warmUp: nodeWarmUp, start: startLogicalReplication },
-  cassandra: { name: 'Cassandra', warmUp: javaWarmUp, roundsMax: 1, start: startCassandra },
+  cassandra: { name: 'Cassandra', warmUp: javaWarmUp, roundsMax: 1, hasReads: true, start: startCassandra },
 } satisfies Readonly<Record<string, System>>;
 
-/** The bundle of the built checkout at `root`. */
+/** The bundle and the client library of the built checkout at `root`. */
 export function checkoutSystem(name: string, root: string): System {
   return {
     name,
     // Atoll has more code to compile. On two cores, its latency falls for about 50 s.
     warmUp: { ...nodeWarmUp, stepsMin: 6 },
+    hasReads: true,
     async start(context) {
       const [near, far] = await regionSettings(context, [context.servers.near, context.servers.far]);
       const [writer, receiver] = await Promise.all([
@@ -68,7 +74,7 @@ export function checkoutSystem(name: string, root: string): System {
       ]);
       context.print(`${name} runs with ${(await writer.nodeOptions()).join(' ')}`);
       const arrivals = { postgresUrl: far.postgresUrl, table: 'atoll.event' };
-      return { writer, receiver, generator: await startGenerator(context, near, arrivals) };
+      return { writer, receiver, generator: await startGenerator(context, clientOf(root, [near]), arrivals) };
     },
   };
 }
@@ -113,11 +119,12 @@ async function prepareFloor(context: BenchmarkContext) {
   const farUrl = await createFloorDatabase(context, context.servers.far);
   const http = await freeAddress();
   const arrivals = { postgresUrl: farUrl, table: 'event' };
+  const connectionsMax = context.latency.inFlight ?? inFlightDefault;
   return {
     nearUrl,
     farUrl,
     http,
-    generator: await startGenerator(context, { region: 'floor', http }, arrivals),
+    generator: await startGenerator(context, { http, connectionsMax }, arrivals),
   };
 }
 
@@ -136,14 +143,10 @@ function startFloorProcess(context: BenchmarkContext, settings: FloorSettings) {
   return startContender<typeof openFloor>(context, module, settings, collectorOptions);
 }
 
-function startGenerator(
-  context: BenchmarkContext,
-  { region, http }: Pick<RegionSettings, 'region' | 'http'>,
-  arrivals: ArrivalTable,
-) {
-  const module = new URL('../load/proxy-process.js', import.meta.url);
-  const settings = { region, http, connectionsMax, arrivals, hasPriority: context.scale === 'full' };
-  return startContender<typeof openProxyProcess>(context, module, settings, generatorOptions);
+function startGenerator(context: BenchmarkContext, sender: SenderSettings, arrivals: ArrivalTable) {
+  const module = new URL('../load/sender-process.js', import.meta.url);
+  const settings = { sender, arrivals, hasPriority: context.scale === 'full' };
+  return startContender<typeof openSenderProcess>(context, module, settings, generatorOptions);
 }
 
 function uniqueName(): string {

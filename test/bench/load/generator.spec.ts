@@ -81,3 +81,27 @@ describe('the load generator', () => {
     expect(send).toHaveBeenCalledTimes(1);
   });
 });
+
+describe('requests that fail without any I/O', () => {
+  /** The number of requests that were sent before the next turn of the event loop. */
+  async function countInFirstTurn(load: Load, onSend = (): void => undefined): Promise<number> {
+    let sent = 0;
+    let inFirstTurn: Promise<number> | undefined;
+    await run(load, () => {
+      inFirstTurn ??= new Promise((resolve) => setImmediate(() => resolve(sent)));
+      sent += 1;
+      onSend();
+      return Promise.resolve({ count: 0, errors: ['overloaded'] });
+    });
+    return (await inFirstTurn) ?? NaN;
+  }
+
+  it('do not let a closed loop block the event loop', async () => {
+    expect(await countInFirstTurn({ inFlight: 2, requests: 1_000 })).toBe(2);
+  });
+
+  it('do not let a late open loop block the event loop', async () => {
+    const takeLong = (): void => void vi.advanceTimersByTime(2);
+    expect(await countInFirstTurn({ perSecond: 1_000, seconds: 1 }, takeLong)).toBe(256);
+  });
+});

@@ -7,6 +7,7 @@
  *   hide a delay (no coordinated omission).
  * - A closed loop keeps a fixed number of requests in flight. Use it for the highest rate, and for costs.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { percentilesOf, type Percentiles } from '../statistics.js';
 
 export interface OpenLoop {
@@ -19,6 +20,9 @@ export interface OpenLoop {
 export type ClosedLoop = { readonly inFlight: number } & (
   { readonly seconds: number } | { readonly requests: number }
 );
+
+/** For a highest rate: enough that the concurrent calls of one client share requests. */
+export const inFlightDefault = 256;
 
 export type Load = OpenLoop | ClosedLoop;
 
@@ -65,7 +69,10 @@ export async function generateLoad(load: Load, send: Send, stop?: AbortSignal): 
   const isStopped = (): boolean => exceptions.length > 0 || stop?.aborted === true;
   const request = async (index: number, worker: number, due: number): Promise<void> => {
     try {
-      recorder.record(due, (await send(index, worker, due)) ?? oneSuccess);
+      const outcome = (await send(index, worker, due)) ?? oneSuccess;
+      recorder.record(due, outcome);
+      // A request can fail without any I/O. A closed loop would then never let the others finish.
+      if ('inFlight' in load && outcome.count === 0) await nextTurn();
     } catch (error) {
       exceptions.push(error);
     }
@@ -86,6 +93,9 @@ export function errorCount({ errors }: Pick<LoadResult, 'errors'>): number {
 
 const oneSuccess: Outcome = { count: 1 };
 
+/** A late open loop lets the process handle responses after so many requests, as a busy service does. */
+const burstMax = 256;
+
 interface Run {
   readonly began: number;
   readonly isStopped: () => boolean;
@@ -98,8 +108,11 @@ async function runOpenLoop({ perSecond, seconds }: OpenLoop, { began, isStopped,
   const requests = Math.round(perSecond * seconds);
   const inFlight = new Set<Promise<unknown>>();
   const late: number[] = [];
+  let burst = 0;
   for (let index = 0; index < requests; index += 1) {
     const due = began + ((index + 1) * 1000) / perSecond;
+    burst = performance.now() < due ? 0 : burst + 1;
+    if (burst > 0 && burst % burstMax === 0) await nextTurn();
     // The shortest timer takes a millisecond. Spinning instead would take a core from the contenders.
     while (performance.now() < due)
       await new Promise((resolve) => setTimeout(resolve, Math.max(1, due - performance.now())));
@@ -123,9 +136,14 @@ async function runClosedLoop(load: ClosedLoop, { began, isStopped, request }: Ru
   await Promise.all(Array.from({ length: load.inFlight }, (_, worker) => work(worker)));
 }
 
-class Recorder {
+/** Collects the outcomes of requests. */
+export class Recorder {
   private readonly latencies: number[] = [];
   private readonly errors: Record<string, number> = {};
+
+  get count(): number {
+    return this.latencies.length;
+  }
 
   record(due: number, { count, errors = [] }: Outcome): void {
     const now = performance.now();
@@ -135,7 +153,7 @@ class Recorder {
 
   summary(): Omit<LoadResult, 'seconds' | 'lateMillis'> {
     return {
-      count: this.latencies.length,
+      count: this.count,
       latencyMillis: percentilesOf(this.latencies),
       errors: this.errors,
     };

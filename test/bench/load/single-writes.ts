@@ -42,7 +42,17 @@ export class SingleWrites {
   constructor(private readonly write: (id: string, body: string) => Promise<Outcome>) {}
 
   run(load: Load): Promise<WritesResult> {
-    return generateLoad(load, () => this.send(this.nextNumber++));
+    return generateLoad(load, () => this.sendNext());
+  }
+
+  sendNext(): Promise<Outcome> {
+    return this.send(this.nextNumber++);
+  }
+
+  /** Reads random documents among those that were written. */
+  readBack(load: Load, read: (id: string) => Promise<Outcome>): Promise<LoadResult> {
+    const written = Math.min(this.nextNumber, documents);
+    return generateLoad(load, () => read(documentId(Math.floor(Math.random() * written))));
   }
 
   /** Also waits until `recordArrival` was called for each acknowledged write. */

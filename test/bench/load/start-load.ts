@@ -3,7 +3,8 @@ import { startContender, type ContenderOf } from '../contender.js';
 import type { RegionSettings } from '../region/region-settings.js';
 import { documentsDefault } from './documents.js';
 import type { openLoadProcess, RequestLoad } from './load-process.js';
-import type { openProxyProcess } from './proxy-process.js';
+import type { openSenderProcess } from './sender-process.js';
+import type { ClientSettings, SenderSettings } from './senders.js';
 
 export type LoadProcess = ContenderOf<typeof openLoadProcess>;
 
@@ -28,18 +29,24 @@ export function startLoad(
   });
 }
 
-/** Starts a process that sends single writes to the first of the regions. */
-export function startProxy(
+/** Starts a process that sends single writes. */
+export function startSender(
   context: BenchmarkContext,
-  [{ region, http }]: readonly [RegionSettings, ...RegionSettings[]],
-  connectionsMax: number,
-): Promise<ContenderOf<typeof openProxyProcess>> {
-  const settings = { region, http, connectionsMax };
-  return startContender<typeof openProxyProcess>(
-    context,
-    new URL('./proxy-process.js', import.meta.url),
-    settings,
-  );
+  sender: SenderSettings,
+  nodeOptions: readonly string[] = [],
+): Promise<ContenderOf<typeof openSenderProcess>> {
+  const module = new URL('./sender-process.js', import.meta.url);
+  return startContender<typeof openSenderProcess>(context, module, { sender }, nodeOptions);
+}
+
+/** One client of the built checkout at `root`. The first of the regions is the nearest. */
+export function clientOf(
+  root: string,
+  regions: readonly [RegionSettings, ...RegionSettings[]],
+  options: Partial<ClientSettings['options']> = {},
+): ClientSettings {
+  const urls = Object.fromEntries(regions.map(({ region, http }) => [region, `http://${http}`]));
+  return { root, clients: 1, options: { regions: urls, nearest: regions[0].region, ...options } };
 }
 
 /** Writes over the batch RPC as fast as the region accepts them. */

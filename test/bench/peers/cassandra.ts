@@ -8,7 +8,7 @@ import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { freePort } from '../../api/free-port.js';
 import { repositoryRoot } from '../../paths.js';
 import { raisePriority, serveContender } from '../contender.js';
-import type { Load } from '../load/generator.js';
+import type { Load, Outcome } from '../load/generator.js';
 import { SingleWrites } from '../load/single-writes.js';
 import { until } from '../region/regions.js';
 
@@ -65,14 +65,18 @@ export async function openCassandra({ hasPriority }: { readonly hasPriority: boo
   );
   // After the start of the nodes, which would inherit the priority.
   if (hasPriority) raisePriority();
-  const writes = new SingleWrites((id, body) =>
-    near.execute('update bench.document set body = ? where id = ?', [body, id], { prepare: true }).then(
+  const execute = (statement: string, values: string[]): Promise<Outcome> =>
+    near.execute(statement, values, { prepare: true }).then(
       () => ({ count: 1 }),
       (error: unknown) => ({ count: 0, errors: [(error as Error).name] }),
-    ),
+    );
+  const writes = new SingleWrites((id, body) =>
+    execute('update bench.document set body = ? where id = ?', [body, id]),
   );
   return {
     run: (load: Load) => writes.run(load),
+    read: (load: Load) =>
+      writes.readBack(load, (id) => execute('select body from bench.document where id = ?', [id])),
     /** Waits for the nodes to exit. Otherwise their CPU time would count as other work on the machine. */
     async close(): Promise<void> {
       for (const node of cluster.nodes) if (node.kill('SIGKILL')) await once(node, 'exit');
