@@ -185,7 +185,6 @@ async function measureBuild(
     for (const times of plan.times) {
       const contender = `${build}, round ${round}, ${labelOf({ sender, times })}`;
       context.progress(contender);
-      await untilSameCursors(settings);
       const restart = async (): Promise<void> => {
         await deployment.near.kill();
         deployment.near = await startCheckout(context, root, settings[0]);
@@ -230,6 +229,8 @@ async function measureLoad(
   const service = await startSender(context, await settingsOf(context, deployment, sender), senderOptions);
   const pid = await service.pid();
   await service.run({ inFlight, seconds: Math.min(warmUpSeconds, senderWarmUpSecondsMax) });
+  // A backlog of the warm-up would raise the median before the load.
+  await untilSameCursors(deployment.settings);
   if (isCold) await restart();
   const kill = (): void => void process.kill(pid, 'SIGKILL');
   const overdue = setTimeout(kill, (seconds + overdueSeconds) * 1000);
