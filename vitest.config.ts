@@ -74,7 +74,10 @@ function project(
       environment: 'node',
       globals,
       tags: [{ name: 'long', description: 'The gate leaves this test out. `npm run test:long` runs it.' }],
-      setupFiles: ['./test/fixed-seed.ts'],
+      setupFiles: [
+        './test/fixed-seed.ts',
+        ...(process.env.ATOLL_SHARE_ALL_CALLS ? ['./test/share-all-calls.ts'] : []),
+      ],
       pool: 'forks',
       execArgv: [...nodeOptions],
       testTimeout: timeoutMillis,

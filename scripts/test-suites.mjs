@@ -27,6 +27,7 @@ const slowInMemory = [
   'libs/client/{restore/restore,session/request-steps}.*',
   'apps/cli/{commands/commands.*,init/*,transfer/*}',
   'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
+  'test/api/shared-requests.*',
   'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*,nest/request-scope.*}',
   'test/simulation/{malformed-messages,services/sign-ups}.*',
   'test/conventions/npm-scripts.*',
@@ -97,6 +98,9 @@ export const longParts = {
   windows: { files: ['test/packages/windows/**'] },
   packages: { files: ['{test/packages,test/containers,examples}/**'] },
   'in-memory': { files: ['{libs,apps,test}/**'] },
+  'shared-requests': {
+    command: ['env', 'ATOLL_SHARE_ALL_CALLS=1', 'npm', 'run', 'test:one', '--', 'test/api/', 'libs/client/'],
+  },
   'drills-1': { command: drills(0) },
   'drills-2': { command: drills(1) },
   upgrade: { command: ['npm', 'run', 'test:upgrade'] },

@@ -121,6 +121,7 @@ jobs:
           - windows
           - packages
           - in-memory
+          - shared-requests
           - drills-1
           - drills-2
           - upgrade

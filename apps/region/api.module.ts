@@ -1,4 +1,5 @@
 import { Module } from '@nestjs/common';
+import { CallsModule } from './calls/calls.module.js';
 import { ClusterModule } from './cluster/cluster.module.js';
 import { ConflictsModule } from './conflicts/conflicts.module.js';
 import { ClientDiscoveryModule } from './discovery/discovery.module.js';
@@ -28,6 +29,7 @@ import { WritesModule } from './writes/writes.module.js';
     ConflictsModule,
     FeedModule,
     ClientDiscoveryModule,
+    CallsModule,
 
     // For operators
     StatusModule,

@@ -415,7 +415,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'RESOURCE_EXHAUSTED',
     title: 'The region accepts no more requests at the moment',
     meaning:
-      'Requests arrive faster than the process handles them, or it has reached a limit on requests, bytes or queued writes. If `limit` is `waiting`, too many calls wait for other regions, as during a network partition. Calls that need no other region still succeed then.',
+      'Requests arrive faster than the process handles them, or it has reached a limit on requests, bytes or queued writes. If `limit` is `waiting`, too many calls wait for other regions, as during a network partition. Calls that need no other region still succeed then. If `limit` is `queue`, the client has not sent the call, because its own queue is too old or too large.',
     whatToDo: 'Retry with the same mutation id after a random pause that grows with each attempt.',
     properties: ['limit'],
   },

@@ -14,6 +14,8 @@ export const batchBodyBytesMax = 8 * 1024 * 1024;
 export const messageBytesMax = batchBodyBytesMax + 1024 * 1024;
 /** Maximum number of changes in a batch, which is about as many as one group commit takes. */
 export const batchChangesMax = 500;
+/** Calls in one shared request. */
+export const sharedCallsMax = 64;
 /** Session tokens in the changes of a batch together. Each can need a check of its signature. */
 export const batchTokensMax = 16 * batchChangesMax;
 /** Ids of one `get`: one database round trip, and a response of a few megabytes at most. */

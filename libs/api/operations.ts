@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { callOperations } from './operations/calls.js';
 import { clusterOperations } from './operations/cluster.js';
 import { conflictOperations } from './operations/conflicts.js';
 import { discoveryOperations } from './operations/discovery.js';
@@ -28,11 +29,15 @@ export const operatorOperations = { ...statusOperations, ...clusterOperations };
 
 export const operations: Operations = {
   ...applicationOperations,
+  ...callOperations,
   ...operatorOperations,
   ...healthOperations,
 };
 
-export type Operations = typeof applicationOperations & typeof operatorOperations & typeof healthOperations;
+export type Operations = typeof applicationOperations &
+  typeof callOperations &
+  typeof operatorOperations &
+  typeof healthOperations;
 export type OperationName = keyof Operations;
 
 /** A value of a schema, read-only at all levels. It travels as JSON, so `unknown` is any JSON. */

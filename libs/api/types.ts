@@ -55,6 +55,8 @@ export interface Problem extends Omit<Plain<z.output<typeof problem>>, 'type'> {
   readonly unseen?: HistoryPage['entries'][number]['effects'];
   /** The progress of the index build, if the code is `index_not_ready`. `total` is the number of entities when it began. */
   readonly progress?: { readonly done: number; readonly total: number };
+  /** What is full, if the code is `overloaded`: the queue of the client, or the region's room for waiting calls. */
+  readonly limit?: 'queue' | 'waiting';
 }
 
 /** A page of a list. `session` is the token of the request, or `null`. */

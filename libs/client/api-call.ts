@@ -59,6 +59,11 @@ export interface ApiCall extends Pick<CallOptions, 'maxWaitMillis' | 'signal'> {
   readonly body?: unknown;
   /** The owner of this entity serves the call best. */
   readonly entity?: EntityRef | undefined;
+  /** What `path` was built from. A shared request has these instead. */
+  readonly route?: Route;
+  readonly parameters?: { readonly path?: UrlValues | undefined; readonly query?: UrlValues | undefined };
+  /** True if the call cannot succeed without other regions. */
+  readonly waitsForRegions?: boolean;
 }
 
 type UrlValues = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -73,7 +78,11 @@ export function buildCall<R extends Route>(
   if (!Number.isFinite(options.maxWaitMillis ?? 0))
     throw notSent('invalid_request', `maxWaitMillis: expected a number, got ${options.maxWaitMillis}`);
   const { method, pattern } = splitRoute(route);
-  const filled = pattern.replace(/:(\w+)/g, (_, name: string) => segmentOf(name, path?.[name]));
+  // `path` may be an entity with further properties.
+  const used: Record<string, UrlValues[string]> = {};
+  const filled = pattern.replace(/:(\w+)/g, (_, name: string) =>
+    segmentOf(name, (used[name] = path?.[name])),
+  );
   const search = query && queryOf(query);
   return {
     method,
@@ -83,7 +92,17 @@ export function buildCall<R extends Route>(
     maxWaitMillis: options.maxWaitMillis,
     signal: options.signal,
     entity,
+    route,
+    parameters: { path: used, query },
+    waitsForRegions: routesThatWait.has(route) || hasOptionThatWaits(options),
   };
+}
+
+const routesThatWait: ReadonlySet<Route> = new Set(['POST /v1/transactions', 'GET /v1/barriers/:token']);
+
+/** A read with bounded staleness waits only if its region is too stale, which the client does not know. */
+function hasOptionThatWaits({ acks = 'local', consistency = '' }: AcksOptions): boolean {
+  return acks !== 'local' || /^(strong|quorum)/.test(consistency);
 }
 
 /**

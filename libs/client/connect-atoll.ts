@@ -36,6 +36,16 @@ export interface AtollOptions {
    * to the addresses in `regions`. Default `true`.
    */
   readonly direct?: boolean;
+  /**
+   * Calls wait in the client while a process has as many as it can handle. New calls fail at once with
+   * `overloaded` while the oldest has waited for this time, in milliseconds. Default 500.
+   */
+  readonly queueMillis?: number;
+  /**
+   * Whether concurrent calls share HTTP requests, which costs less CPU time on both sides. Switch it off behind
+   * a proxy that buffers responses, or that has rules for paths. Default `true`.
+   */
+  readonly shareRequests?: boolean;
 }
 
 /** One client for all regions. `S` is the type of the schema: `connectAtoll<typeof schema>(…)`. */
@@ -61,6 +71,8 @@ const optionNames = [
   'connectMillis',
   'timeoutMillis',
   'direct',
+  'queueMillis',
+  'shareRequests',
 ] satisfies (keyof AtollOptions)[];
 const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
@@ -85,8 +97,10 @@ const refreshMillisDefault = 60_000;
  */
 export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S> {
   checkedOptions(options, optionNames);
-  for (const name of ['connectMillis', 'timeoutMillis'] as const)
+  for (const name of ['connectMillis', 'timeoutMillis', 'queueMillis'] as const)
     if (!((options[name] ?? 0) >= 0)) throw invalid(`${name}: expected milliseconds, got ${options[name]}`);
+  const { queueMillis, shareRequests = true } = options;
+  if (typeof shareRequests !== 'boolean') throw invalid('shareRequests: expected true or false');
   const { regions: urls, nearest, token, direct = true, connectMillis = connectMillisDefault } = options;
   if (urls[nearest] === undefined) {
     const known = Object.keys(urls).join(', ');
@@ -102,6 +116,8 @@ export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S>
       region,
       deployment,
       url,
+      queueMillis,
+      shareRequests,
       ...(token !== undefined && { token }),
       ...(direct && { direct: { connectMillis } }),
     }),
@@ -118,7 +134,7 @@ export function combineRegions<S>(
     timeoutMillis = timeoutMillisDefault,
     refreshMillis = refreshMillisDefault,
     clock = systemClock,
-  }: Omit<AtollOptions, 'regions' | 'deployment' | 'token' | 'direct'> &
+  }: Omit<AtollOptions, 'regions' | 'deployment' | 'token' | 'direct' | 'queueMillis' | 'shareRequests'> &
     Partial<Pick<ClientContext, 'refreshMillis'>> & { readonly clock?: Clock },
 ): AtollClient<S> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));

@@ -25,7 +25,7 @@ async function serve(region: string) {
   onTestFinished(() => server.close().closeAllConnections());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return {
-    client: createRegionClient({ region, url }),
+    client: createRegionClient({ region, url, shareRequests: false }),
     /** Moves the clock, and waits for the next request. */
     async next(afterMillis = 0): Promise<ServerResponse> {
       await vi.advanceTimersByTimeAsync(afterMillis);

@@ -15,17 +15,19 @@ const probeIntervalMillis = 1_000;
  * in vain takes a token, and one that succeeds returns a tenth. So retries add at most a tenth to the load.
  */
 class RetryBudget {
-  /** All calls on the connections to two lost regions (64 each) can move to another region at once. */
-  private static readonly tokensMax = 128;
   private static readonly tokensPerSuccess = 0.1;
-  private tokens = RetryBudget.tokensMax;
+  private tokens: number;
+
+  constructor(private readonly tokensMax: number) {
+    this.tokens = tokensMax;
+  }
 
   get isSpent(): boolean {
     return this.tokens < 1;
   }
 
   succeeded(): void {
-    this.tokens = Math.min(RetryBudget.tokensMax, this.tokens + RetryBudget.tokensPerSuccess);
+    this.tokens = Math.min(this.tokensMax, this.tokens + RetryBudget.tokensPerSuccess);
   }
 
   failed(): void {
@@ -87,7 +89,7 @@ export interface FailoverOptions {
 
 type Send<T> = (region: RegionClient, signal: AbortSignal) => Promise<T>;
 
-interface CallRules extends Pick<RetryOptions, 'isFinal'> {
+interface CallRules extends Pick<RetryOptions, 'isFinal' | 'waitsForRoom'> {
   /** The only region that can accept the call. Without effect if the client does not have that region. */
   readonly onlyRegion?: string | undefined;
   /** The region of the reservation that the call confirms or cancels. */
@@ -96,6 +98,7 @@ interface CallRules extends Pick<RetryOptions, 'isFinal'> {
 
 interface Attempt {
   readonly target: Target;
+  readonly isFirst: boolean;
   readonly deadline: number;
   readonly waits: AttemptWaits;
   /** The regions in which the work can continue if the attempt gets no response. */
@@ -108,7 +111,9 @@ const noResponse = 'no response, nor to a health request';
 export class Failover {
   private readonly targets: readonly Target[];
   readonly names: readonly string[];
-  private readonly retryBudget = new RetryBudget();
+  private readonly retryBudget = new RetryBudget(128);
+  /** A lost region gets many calls until its loss is noticed. Their first retry uses this budget, while it lasts. */
+  private readonly failoverBudget = new RetryBudget(2_048);
 
   constructor(
     regions: readonly RegionClient[],
@@ -156,23 +161,24 @@ export class Failover {
    * @param send must have the same effect however often and wherever it is sent
    * @throws AtollError the last error at the deadline; `overloaded` when too many calls were retried
    */
-  call<T>(send: Send<T>, { onlyRegion, reservedIn, isFinal }: CallRules = {}): Promise<T> {
+  call<T>(send: Send<T>, { reservedIn, ...rules }: CallRules = {}): Promise<T> {
     const traced = traceAttempts(send);
-    if (reservedIn !== undefined) return this.settle(traced, reservedIn, isFinal);
-    return this.retry(traced, { onlyRegion, isFinal });
+    if (reservedIn !== undefined) return this.settle(traced, reservedIn, rules.isFinal);
+    return this.retry(traced, rules);
   }
 
-  private retry<T>(send: Send<T>, { onlyRegion, isFinal }: CallRules): Promise<T> {
+  private retry<T>(send: Send<T>, { onlyRegion, isFinal, waitsForRoom }: CallRules): Promise<T> {
     const waits = new AttemptWaits(this.options.connectMillis);
     const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
     // A caller that handles the failure itself can choose any region afterwards.
     const nextRegions = () => (isFinal?.(new NoResponse(noResponse, true)) === true ? this.names : regions);
     return retryCall(
-      ({ region, deadline }) =>
-        this.attempt(send, { target: this.targetOf(region), deadline, waits, nextRegions }),
+      ({ region, isFirst, deadline }) =>
+        this.attempt(send, { target: this.targetOf(region), isFirst, deadline, waits, nextRegions }),
       {
         timeoutMillis: this.options.timeoutMillis,
         isFinal,
+        waitsForRoom,
         choice: {
           regions,
           choose: (allowed) => this.choose(allowed).client.region,
@@ -191,8 +197,9 @@ export class Failover {
    * client does not know whether the type is strong, so it tries them.
    */
   private async settle<T>(send: Send<T>, onlyRegion: string, isFinal: CallRules['isFinal']): Promise<T> {
+    const retry = (rules: CallRules) => this.retry(send, { ...rules, waitsForRoom: true });
     try {
-      return await this.retry(send, {
+      return await retry({
         onlyRegion,
         isFinal: (error) => showsRegionDown(error) || isFinal?.(error) === true,
       });
@@ -200,11 +207,11 @@ export class Failover {
       if (!showsRegionDown(classifyFailure(thrown).error)) throw thrown;
     }
     try {
-      return await this.retry(send, { isFinal });
+      return await retry({ isFinal });
     } catch (thrown) {
       if (classifyFailure(thrown).error.code !== 'reservation_in_other_region') throw thrown;
     }
-    return this.retry(send, { onlyRegion, isFinal });
+    return retry({ onlyRegion, isFinal });
   }
 
   private async attempt<T>(send: Send<T>, attempt: Attempt): Promise<T> {
@@ -213,9 +220,10 @@ export class Failover {
       const result = await this.watch(send, attempt);
       target.respondedMillis = this.clock.monotonicMillis();
       this.retryBudget.succeeded();
+      this.failoverBudget.succeeded();
       return result;
     } catch (thrown) {
-      this.recordFailure(target, classifyFailure(thrown).error);
+      this.recordFailure(attempt, classifyFailure(thrown).error);
       throw thrown;
     }
   }
@@ -226,11 +234,13 @@ export class Failover {
     return target;
   }
 
-  private recordFailure(target: Target, error: AtollError): void {
+  private recordFailure({ target, isFirst }: Attempt, error: AtollError): void {
     if (error instanceof ProcessFailed) return;
     if (showsRegionDown(error)) target.isDown = true;
     else target.respondedMillis = this.clock.monotonicMillis();
-    if (wasSentInVain(error)) this.retryBudget.failed();
+    if (!wasSentInVain(error)) return;
+    const isFailover = isFirst && error instanceof NoResponse && !this.failoverBudget.isSpent;
+    (isFailover ? this.failoverBudget : this.retryBudget).failed();
   }
 
   /**

@@ -5,6 +5,7 @@ export { systemClock, type Clock } from './clock.js';
 export { combineRegions, contextOf } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http/http-connection.js';
+export { sharing } from './http/call-lane.js';
 export { createLive } from './live/create-live.js';
 export {
   createMemoryStore,

@@ -2,16 +2,17 @@ import type { FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
 import { isBadGateway, NoResponse } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
+import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
 import {
   connectAny,
   connectHttp,
   misdirectedStatus,
   type ExpectedDeployment,
-  type HttpConnection,
   type HttpResponse,
 } from './http/http-connection.js';
 import { createRegionCalls, type RegionCalls } from './region-calls.js';
 import { readByOwner } from './routing/read-by-owner.js';
+import { StrongTypes } from './routing/strong-types.js';
 import { ShardRouter } from './routing/shard-router.js';
 import type { TokenSource } from './http/token-source.js';
 
@@ -58,9 +59,14 @@ export interface RegionClientOptions {
   readonly direct?: { readonly connectMillis: number };
   /** Retries reads, and writes with a mutation id, while they reach no process. Set it if the caller has no retries of its own. */
   readonly retriesAtOnce?: boolean;
+  /** As in the options of `connectAtoll`. */
+  readonly queueMillis?: number | undefined;
+  /** As in the options of `connectAtoll`. */
+  readonly shareRequests?: boolean | undefined;
 }
 
 const timeoutMillisDefault = 10_000;
+const queueMillisDefault = 500;
 /** A process that runs responds at most 2 s after the maximum wait. A call that ends after this silence has time for a retry. */
 const silenceMillisMin = 5_000;
 /** The default of `Atoll-Max-Wait`. */
@@ -76,10 +82,13 @@ export function createRegionClient({
   timeoutMillis = timeoutMillisDefault,
   direct,
   retriesAtOnce = false,
+  queueMillis = queueMillisDefault,
+  shareRequests = true,
 }: RegionClientOptions): RegionClient {
   const name = `${region} at ${url}`;
   const expected = { region, deployment };
-  const connection = connectAny({ url, otherUrls, token }, expected);
+  const queueOptions = { queueMillis, shareRequests };
+  const connection = withCallQueue(connectAny({ url, otherUrls, token }, expected), queueOptions);
   const router: ShardRouter | undefined =
     direct &&
     new ShardRouter({
@@ -87,17 +96,20 @@ export function createRegionClient({
       connectMillis: direct.connectMillis,
       fetchRoutes: () => calls.request('GET /v1/routes', {}),
       connect: (target, secret) =>
-        connectHttp(
-          url,
-          secret === 'with token' ? token : undefined,
-          `${region} at ${target.address}`,
-          expected,
-          target,
+        withCallQueue(
+          connectHttp(
+            url,
+            secret === 'with token' ? token : undefined,
+            `${region} at ${target.address}`,
+            expected,
+            target,
+          ),
+          queueOptions,
         ),
     });
 
   let progress = 0;
-  const send = async (to: HttpConnection, one: ApiCall, onProgress?: () => void): Promise<HttpResponse> => {
+  const send = async (to: QueuedConnection, one: ApiCall, onProgress?: () => void): Promise<HttpResponse> => {
     const { maxWaitMillis = regionWaitMillisDefault } = one;
     const silenceMillis = maxWaitMillis + Math.max(timeoutMillis / 2, silenceMillisMin);
     const response = await to.call({
@@ -122,8 +134,11 @@ export function createRegionClient({
   const isRetried = (one: ApiCall): boolean =>
     isIdempotentAdminCall(one) ||
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
-  const calls = createRegionCalls(region, async (one) =>
-    bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name),
+  const respond = async (one: ApiCall): Promise<unknown> =>
+    bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
+  const strongTypes = new StrongTypes();
+  const calls = createRegionCalls(region, (one) =>
+    one.route === 'POST /v1/entities/:type/:id/changes' ? strongTypes.write(one, respond) : respond(one),
   );
 
   return {

@@ -19,6 +19,13 @@ const isolated = new RequestRejected(
   }),
 );
 
+const full = new RequestRejected(
+  problemOf(new OperatingError('overloaded', '', { properties: { limit: 'waiting' } }), {
+    requestId: '',
+    region: '',
+  }),
+);
+
 /** The error of an attempt, the decision that must follow, and the state of the client if it is not the usual one. */
 type Step = readonly [AtollError, string, Partial<Failure>?];
 
@@ -28,7 +35,7 @@ const table: Readonly<Record<string, readonly Step[]>> = {
     [lost, 'send to us ap'],
     [rejection('unavailable'), 'send to ap'],
     [rejection('not_leader'), 'pause, then eu us ap'],
-    [rejection('overloaded'), 'send to us ap'],
+    [lost, 'send to us ap'],
   ],
   'fails with an error that is not retryable': [[rejection('invalid_value'), 'fail with invalid_value']],
   'fails with such an error of a later region too': [
@@ -58,6 +65,15 @@ const table: Readonly<Record<string, readonly Step[]>> = {
     [rejection('no_majority'), 'pause, then eu us ap'],
   ],
   'waits for regions that are down': [[lost, 'send to us ap', { down: ['eu', 'us', 'ap'] }]],
+  'retries in an overloaded region, unless it is down': [
+    [rejection('overloaded'), 'pause, then eu'],
+    [rejection('overloaded'), 'pause, then eu'],
+    [rejection('overloaded'), 'send to us ap', { down: ['eu'] }],
+  ],
+  'ends a call at a full queue, unless it waits for room': [
+    [full, 'pause, then eu', { waitsForRoom: true }],
+    [full, 'fail with overloaded'],
+  ],
   'ends an overloaded call when the budget is spent, and no other': [
     [lost, 'send to us ap', { isBudgetSpent: true }],
     [rejection('overloaded'), 'fail with overloaded', { isBudgetSpent: true }],
@@ -73,8 +89,8 @@ const table: Readonly<Record<string, readonly Step[]>> = {
     [rejection('owner_moved'), 'pause, then eu'],
     [lost, 'send to us ap'],
   ],
-  'stays there also if a nearer region was only busy': [
-    [rejection('overloaded'), 'send to us ap'],
+  'stays there also if a nearer region was only late': [
+    [rejection('deadline_exceeded'), 'send to us ap'],
     [rejection('acks_incomplete'), 'pause, then us'],
   ],
   'asks the regions that the first rejection names, and fails with that rejection': [
@@ -83,8 +99,8 @@ const table: Readonly<Record<string, readonly Step[]>> = {
     [rejection('unknown_field'), 'fail with insufficient_escrow'],
   ],
   'fails if no other region has units': [[rejection('insufficient_escrow'), 'fail with insufficient_escrow']],
-  'asks a region with units again that was busy': [
-    [rejection('overloaded'), 'send to us ap'],
+  'asks a region with units again that was late': [
+    [rejection('deadline_exceeded'), 'send to us ap'],
     [rejection('insufficient_escrow', 'eu'), 'pause, then eu'],
   ],
   'asks for units after the deadline, but does not retry that': [
@@ -123,6 +139,7 @@ describe('the decision about a failed call', () => {
     [rejection('unavailable'), true, false],
     [rejection('database_replaced'), true, false],
     [rejection('overloaded'), false, true],
+    [full, false, false],
     [rejection('deadline_exceeded'), false, true],
     [rejection('not_caught_up'), false, false],
   ])(

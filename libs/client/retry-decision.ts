@@ -25,6 +25,8 @@ export interface Failure {
   readonly isPastDeadline: boolean;
   /** The call does not end when its regions have no majority. */
   readonly waitsForMajority?: boolean | undefined;
+  /** The call does not end when a queue is full. */
+  readonly waitsForRoom?: boolean | undefined;
 }
 
 export type RetryDecision =
@@ -38,7 +40,8 @@ export type RetryDecision =
  */
 export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   const { error, region, regions, down, isBudgetSpent, isPastDeadline } = failure;
-  if (error.code === 'overloaded' && isBudgetSpent) return { kind: 'fail', error };
+  if (error.code === 'overloaded' && (isBudgetSpent || (isOfFullQueue(error) && !failure.waitsForRoom)))
+    return { kind: 'fail', error };
   // The next attempt goes to the configured address of the region, which shows whether the region is down.
   if (error instanceof ProcessFailed && !isPastDeadline && !down.includes(region))
     return { kind: 'send', regions: [region], attempts: before };
@@ -52,9 +55,9 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   if (error.retryable && isPastDeadline) return { kind: 'fail', error: rejection ?? error };
 
   const afterPause = { ...attempts, failed: [] };
-  // A region that answers late may be overloaded, and the next one would get all of its load.
-  const isHeldBack = error.code === 'deadline_exceeded' && isBudgetSpent && !down.includes(region);
-  if (passesInSameRegion(error) || isHeldBack)
+  // Busy is not dead: the next region would get all of the load, and replicate it to this one.
+  const isBusy = error.code === 'overloaded' || (error.code === 'deadline_exceeded' && isBudgetSpent);
+  if (passesInSameRegion(error) || (isBusy && !down.includes(region)))
     return { kind: 'pause', regions: [region], attempts: afterPause };
   const untried = left.filter((one) => !failed.some((attempt) => attempt.region === one));
   if (untried.length > 0) return { kind: 'send', regions: untried, attempts };
@@ -118,10 +121,18 @@ export function showsRegionDown({ code }: AtollError): boolean {
   return code === 'unavailable' || code === 'database_replaced';
 }
 
+/**
+ * Whether `overloaded` comes from the queue of the client, or from a region in which too many calls wait for
+ * other regions. A retry would only keep the call in memory.
+ */
+function isOfFullQueue(error: AtollError): boolean {
+  return error instanceof RequestRejected && error.problem.limit !== undefined;
+}
+
 /** Whether the attempt added load without a result. It counts against the budget of retries. */
 export function wasSentInVain(error: AtollError): boolean {
   return (
-    error.code === 'overloaded' ||
+    (error.code === 'overloaded' && !isOfFullQueue(error)) ||
     error.code === 'deadline_exceeded' ||
     (error instanceof NoResponse && error.wasSent && !isBadGateway(error))
   );

@@ -15,11 +15,13 @@ export interface RetryOptions {
   readonly timeoutMillis?: number | undefined;
   /** Whether the caller handles an error that could pass. */
   readonly isFinal?: ((error: AtollError) => boolean) | undefined;
+  /** A full queue does not end the call. For calls that complete or undo earlier work, such as a refund. */
+  readonly waitsForRoom?: boolean | undefined;
   /** Receives the error of each attempt that is followed by another attempt. */
   readonly onRetry?: (error: AtollError) => void;
   /**
    * Chooses the region of each attempt. Without it, `send` knows its region, and each failure is followed by a pause, also
-   * `no_majority`.
+   * `no_majority` and a full queue.
    */
   readonly choice?: RegionChoice;
   readonly clock?: Clock;
@@ -28,6 +30,7 @@ export interface RetryOptions {
 interface Attempt {
   /** The region that `choice` has chosen for this attempt. */
   readonly region: string;
+  readonly isFirst: boolean;
   /** The deadline of the call, on the monotonic clock. */
   readonly deadline: number;
 }
@@ -57,6 +60,7 @@ export async function retryCall<T>(
   {
     timeoutMillis = timeoutMillisDefault,
     isFinal,
+    waitsForRoom = false,
     onRetry,
     choice = noChoice,
     clock = systemClock,
@@ -69,7 +73,7 @@ export async function retryCall<T>(
   for (let tries = 1; ; tries += 1) {
     const region = choice.choose(next.regions);
     try {
-      return await send({ region, deadline });
+      return await send({ region, isFirst: tries === 1, deadline });
     } catch (thrown) {
       const { error } = classifyFailure(thrown);
       if (isFinal?.(error) === true) throw error;
@@ -80,6 +84,7 @@ export async function retryCall<T>(
         regions,
         isPastDeadline,
         waitsForMajority: choice === noChoice,
+        waitsForRoom: waitsForRoom || choice === noChoice,
         ...choice.health(),
       });
       tried.add(region);

@@ -104,6 +104,12 @@ export function traceRetry(error: unknown, region: string | undefined, nextRegio
   else recordingSpan()?.addEvent('atoll.failover', { ...attributes, 'atoll.next_region': nextRegion });
 }
 
+/** Returns a function that adds a wait in the queue of the client to the span of the current call, if it has one. */
+export function traceQueueWait(): ((millis: number) => void) | undefined {
+  const span = recordingSpan();
+  return span && ((millis) => span.addEvent('atoll.queued', { 'atoll.queued_ms': Math.round(millis) }));
+}
+
 export function traceFailure(error: unknown, span = recordingSpan()): void {
   span?.setStatus({ code: SpanStatusCode.ERROR }).setAttribute('error.type', errorTypeOf(error));
   if (error instanceof RequestRejected) span?.setAttribute('db.response.status_code', error.code);

@@ -119,7 +119,7 @@ describe('include', { timeout: 60_000 }, () => {
       include: { author: { select: ['bio'] }, editor: { select: ['name'] } },
     });
     expect([included.author?.value, included.editor?.value]).toEqual([{ bio: 'long' }, { name: 'Name 7' }]);
-    expect(requests).toEqual(['/v1/entities/article/both', '/v1/entities/user/get']);
+    expect(requests).toEqual([expect.stringMatching(/article\/both$|calls\/read$/), '/v1/entities/user/get']);
   });
 
   it('is null for a field without a value, and for an entity that does not exist or cannot', async () => {

@@ -242,6 +242,8 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
         connectMillis: restrictsNothing,
         timeoutMillis: restrictsNothing,
         direct: restrictsNothing,
+        queueMillis: restrictsNothing,
+        shareRequests: restrictsNothing,
       } satisfies Record<keyof AtollOptions, Row>,
       (options: object) => {
         const other = connectAtoll<typeof schema>({ regions: { us: base }, ...patient, ...options });

@@ -239,7 +239,7 @@ describe('a batch', () => {
     expect((await session.cart.read(a)).value?.coupon).toBe('second');
   });
 
-  it('carries a limited part of an overload to the next region, and fails over again soon after it', async () => {
+  it('retries a limited part of an overload, and retries again soon after it', async () => {
     const atoll = client('eu');
     let isOverloaded = true;
     const requests = overload(atoll, () => isOverloaded);

@@ -58,6 +58,21 @@ const storedTraces = async (id: string) =>
   (await inUs().item.history(id)).entries.map((entry) => entry.trace);
 
 describe('the span of a call', () => {
+  it('shows its wait in the queue of the client, and is stored with its write although that shares a request', async () => {
+    const atoll = client('us', patient);
+    const ids = Array.from({ length: 10 }, (_, index) => `queued-${index}`);
+    await Promise.all(ids.map((id) => inSpan(id, () => atoll.session().item.update(id, liked))));
+    const calls = ids.map((id) => {
+      const { spanId } = spans()
+        .find(({ name }) => name === id)!
+        .spanContext();
+      return spans().find(({ parentSpanContext }) => parentSpanContext?.spanId === spanId);
+    });
+    const queued = { name: 'atoll.queued', attributes: { 'atoll.queued_ms': expect.any(Number) } };
+    expect(calls.slice(2).map((span) => span?.events)).toMatchObject(Array(8).fill([queued]));
+    expect((await Promise.all(ids.map(storedTraces))).flat()).toEqual(calls.map(traceparentOf));
+  });
+
   it('exists once, however many requests the call needs', async () => {
     const session = inUs();
     await inSpan('request', async () => {

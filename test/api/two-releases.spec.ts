@@ -192,6 +192,7 @@ describe('the keys under which fields are stored', () => {
     { operations: [{ field: 'gifts', op: 'clear' }, set('name', 1)] },
   ];
   const apply = { dryRun: false };
+  const sharedCall = { route: 'POST /v1/entities/:type/:id/changes', path, query: {}, headers: {} };
   let barrier: string;
 
   /** Those that remove data come last. */
@@ -222,6 +223,8 @@ describe('the keys under which fields are stored', () => {
     Batch: [{ body: { changes: failing.map((one) => ({ ...path, ...one })) } }],
     DryRun: [{ body: { entities: failing.map((one) => ({ ...path, changes: [one] })) } }],
     Transact: [{ body: { changes: [{ type: 'ledger', id: '1', operations: [set('total', 'x')] }] } }],
+    ReadCalls: [{ body: { calls: [{ ...sharedCall, route: 'GET /v1/entities/:type/:id', body: '' }] } }],
+    WriteCalls: [{ body: { calls: failing.map((one) => ({ ...sharedCall, body: JSON.stringify(one) })) } }],
     GetWrite: [{ path: { mutationId: 'met' } }],
     Verify: [{ body: { ...path, deep: true } }],
     Repair: [{ body: { entity: path } }],

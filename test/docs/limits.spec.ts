@@ -19,6 +19,7 @@ const constants: Readonly<Record<string, string>> = {
   'Duration of a stock reservation': 'core/crdt/escrow/counter-decide reservationMillisMax',
   Body: 'api/limits bodyBytesMax',
   'Body of a batch': 'api/limits batchBodyBytesMax',
+  'Calls in a shared request': 'api/limits sharedCallsMax',
   Headers: 'api/limits headerBytesMax',
   'Session tokens': 'api/limits sessionLengthMax',
   'Nesting depth of JSON': 'core/encoding/text-limits jsonDepthMax',

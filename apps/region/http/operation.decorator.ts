@@ -20,7 +20,9 @@ import { HasRules, rulesOf } from './pipeline/route-rules.js';
 const routeDecorators = { GET: Get, POST: Post, PATCH: Patch, DELETE: Delete };
 
 /** The method of a stream writes its response itself. */
-type Returned<Name extends OperationName> = Operations[Name] extends { mediaType: 'text/event-stream' }
+type Returned<Name extends OperationName> = Operations[Name] extends {
+  mediaType: 'text/event-stream' | 'application/x-ndjson';
+}
   ? void
   : ResultOf<Name>;
 

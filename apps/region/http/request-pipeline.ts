@@ -1,4 +1,5 @@
 import type { FastifyInstance, FastifyRequest, HookHandlerDoneFunction } from 'fastify';
+import { queuedHeader } from '@atoll/api/shared-calls.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission } from '@atoll/engine/writes/admission.js';
@@ -9,11 +10,11 @@ import { checkAddressee, type Addressee } from '../operations/request-context.js
 import { parseJsonBody } from '../operations/parse-json-body.js';
 import { routeNotFound, type ErrorResponseFilter } from './pipeline/error-response.filter.js';
 import { onClose } from './pipeline/on-close.js';
-import { startOperation } from './pipeline/operation-checks.js';
+import { isSharedRequest, startOperation } from './pipeline/operation-checks.js';
 import { QueueingDelay } from './pipeline/queueing-delay.js';
 import { receiveBody } from './pipeline/receive-body.js';
 import { Rejections } from './pipeline/rejections.js';
-import { headerOf, type ApiReply, type ApiRequest } from './pipeline/request.js';
+import { headerOf, reportedQueueMillisMin, type ApiReply, type ApiRequest } from './pipeline/request.js';
 import { rulesOf } from './pipeline/route-rules.js';
 
 export interface PipelineOptions extends Addressee, CallerChecks {
@@ -23,6 +24,9 @@ export interface PipelineOptions extends Addressee, CallerChecks {
   /** The global filter of the application. It sends an error of any step as a problem. */
   readonly problems: ErrorResponseFilter;
 }
+
+/** Parsing such a body takes about a millisecond. */
+const cheapBodyBytesMax = 128 * 1024;
 
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
@@ -97,7 +101,8 @@ export function installRequestPipeline(
     // 4. Admission control: reject a request during overload, before its body is read.
     if (caller !== undefined) {
       request.caller = caller;
-      request.ticket = admission.admitRequest(requestClassOf(caller, rulesOf(request).role), caller.name);
+      const kind = requestClassOf(caller, rulesOf(request).role);
+      request.ticket = admission.admitRequest(kind, caller.name, { isShared: isSharedRequest(request) });
     }
     onClose(reply.raw, request.raw.socket, () => {
       request.ticket?.end();
@@ -111,9 +116,18 @@ export function installRequestPipeline(
   // 6. Wait until the thread has time. Probes and operators do not wait.
   fastify.addHook('preHandler', (request: ApiRequest, reply: ApiReply, done) => {
     if (request.ticket === undefined) return done();
+    // Each call of a shared request waits for its own turn.
+    if (
+      isSharedRequest(request) &&
+      request.body instanceof Buffer &&
+      request.body.length <= cheapBodyBytesMax
+    )
+      return done();
     request.ticket.awaitTurn(
       (waitedMillis) => {
         request.queuedMillis = (request.queuedMillis ?? 0) + waitedMillis;
+        if (request.queuedMillis >= reportedQueueMillisMin)
+          reply.header(queuedHeader, Math.round(request.queuedMillis));
         done();
       },
       (error) => reject(error, request, reply),

@@ -22,6 +22,7 @@ import {
   responseReserveMillis,
   sessionLengthMax,
 } from '@atoll/api/limits.js';
+import { queuedHeader } from '@atoll/api/shared-calls.js';
 import type { Precondition, RequestTicket } from '@atoll/engine/ports/commands.js';
 
 /** The options of a request, from its HTTP headers or its gRPC metadata. */
@@ -104,6 +105,7 @@ const knownHeaders: ReadonlySet<string> = new Set([
   ...['atoll-session', 'atoll-consistency', 'atoll-acks', 'atoll-max-wait', 'atoll-conditions'],
   ...['atoll-user', 'atoll-expect-region', 'atoll-expect-deployment'],
   ...['atoll-deployment', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms', 'atoll-routes'],
+  queuedHeader,
 ]);
 
 /** Without this check, a misspelt header would silently weaken the guarantees of the request. */

@@ -47,10 +47,10 @@ export interface OperationDefinition {
   readonly body?: z.ZodType;
   /** Default: `bodyBytesMax` of the limits. */
   readonly bodyBytesMax?: number;
-  /** The body of the response, or one event of a stream. */
+  /** The body of the response, or one event or line of a stream. */
   readonly response: z.ZodType;
   /** The media type of the response. Default: JSON. */
-  readonly mediaType?: 'text/plain' | 'text/event-stream';
+  readonly mediaType?: 'text/plain' | 'text/event-stream' | 'application/x-ndjson';
   /** Supported request headers. They also decide which consistency levels and acknowledgements are accepted. */
   readonly headers?: readonly RequestHeaderName[];
   /** Possible errors, without those of all operations and those that depend on the format of the request. */

@@ -10,6 +10,7 @@ import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
+import { linesMediaType } from '@atoll/api/shared-calls.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from '../api-call.js';
 import { NoResponse, RequestRejected } from '../errors.js';
@@ -26,15 +27,19 @@ export interface HttpCall {
   readonly headers?: Readonly<Record<string, string>>;
   /** The body, which is sent as JSON. */
   readonly body?: unknown;
+  /** In place of `body`: its JSON. */
+  readonly json?: string;
+  /** Gets each line of a response in the format NDJSON when it arrives. `text` of the response is then empty. */
+  readonly onLine?: (line: string, headers: HttpResponse['headers']) => void;
   /**
    * Maximum wait for the start of the response, and between two of its parts. A large body gets further time when the process
    * begins to read it.
    */
   readonly timeoutMillis: number;
-  /** The call fails if its connection carries nothing for this time. The wait for a free connection does not count. */
-  readonly silenceMillis?: number;
+  /** The call fails if its connection carries nothing for this time. */
+  readonly silenceMillis?: number | undefined;
   /** Called for each part of a response that arrives in several. */
-  readonly onProgress?: () => void;
+  readonly onProgress?: (() => void) | undefined;
   readonly signal?: AbortSignal | undefined;
   /** A health request does not wait for a token, and gets more than `timeoutMillis` if the address is distant. */
   readonly isHealthRequest?: boolean;
@@ -60,7 +65,7 @@ export interface HttpConnection {
   open(call: HttpCall): Promise<IncomingMessage>;
   /** See `HangDetector`. */
   hangs(): number;
-  /** Calls in progress fail, also those that wait for a connection. */
+  /** Calls in progress fail. */
   close(): void;
 }
 
@@ -88,9 +93,6 @@ export interface ProcessTarget {
 /** The HTTP status of `wrong_region`. */
 export const misdirectedStatus = 421;
 
-/** Further requests queue in the client. More connections would only move the queue to the region. */
-const socketsMax = 64;
-
 /** The timeouts have room for an upload that is shorter than this on the slowest link. */
 const uploadMillisMin = 1_000;
 
@@ -113,7 +115,8 @@ export function connectHttp(
   const host = hostOf(base);
   const prefix = base.pathname.replace(/\/+$/, '');
   const secure = base.protocol === 'https:';
-  const pool = { keepAlive: true, maxSockets: socketsMax };
+  // Without a limit, so that no call waits behind a slow one. Region clients limit their requests: see `call-queue.ts`.
+  const pool = { keepAlive: true };
   const agent = secure
     ? new TlsAgent({ ...pool, ...(target && certifiedAs(hostOf(named))) })
     : new Agent(pool);
@@ -128,7 +131,8 @@ export function connectHttp(
     call: HttpCall,
     useAgent: boolean,
   ): Promise<IncomingMessage> => {
-    const body = call.body === undefined ? undefined : encodeBody(call.body);
+    const json = call.body === undefined ? call.json : encodeBody(call.body);
+    const body = json === undefined ? undefined : Buffer.from(json, 'utf8');
     const uploadMillis = Math.floor((body?.length ?? 0) / slowestBytesPerMillis);
     const headers = {
       accept: 'application/json, application/problem+json, text/event-stream',
@@ -158,10 +162,8 @@ export function connectHttp(
       const fail = (error: Error): void => {
         const { code } = error as NodeJS.ErrnoException;
         const isUntrusted = outgoing.socket instanceof TLSSocket && !outgoing.socket.authorized;
-        // Without a socket, the request was still waiting for a connection.
-        const isQueued = outgoing.socket === null;
         const wasSent =
-          !isQueued &&
+          outgoing.socket !== null &&
           !isUntrusted &&
           code !== 'ECONNREFUSED' &&
           code !== 'ENOTFOUND' &&
@@ -200,10 +202,11 @@ export function connectHttp(
         clearTimeout(timer);
         inProgress.delete(outgoing);
       });
-      // `reusedSocket` is false for a request that has waited for a free connection.
       let wasConnected = false;
       outgoing.once('socket', (socket) => {
         wasConnected = !socket.connecting;
+        // Node removes its own listener when a response has arrived completely, also if the request was just destroyed with an error.
+        if (!outgoing.reusedSocket) socket.on('error', () => {});
         if (target) watchSocket(socket, target);
       });
       outgoing.once('response', (response) => {
@@ -242,7 +245,6 @@ export function connectHttp(
       }
     },
     close() {
-      // The agent alone would open new connections for the calls that wait.
       for (const outgoing of inProgress) outgoing.destroy(new Error('the connection was closed'));
       agent.destroy();
     },
@@ -376,10 +378,19 @@ function checkHeaders(headers: Readonly<Record<string, string>>): void {
   }
 }
 
-/** @throws RequestRejected */
-function encodeBody(body: unknown): Buffer {
+export function hasValidHeaders(headers: Readonly<Record<string, string>>): boolean {
   try {
-    return Buffer.from(exactJson(body), 'utf8');
+    checkHeaders(headers);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** @throws RequestRejected */
+export function encodeBody(body: unknown): string {
+  try {
+    return exactJson(body);
   } catch (error) {
     const { message } = error as Error;
     const advice = message.endsWith('Symbol')
@@ -389,14 +400,27 @@ function encodeBody(body: unknown): Buffer {
   }
 }
 
-async function readAll(response: IncomingMessage, { timeoutMillis, onProgress }: HttpCall): Promise<string> {
+async function readAll(
+  response: IncomingMessage,
+  { timeoutMillis, onProgress, onLine }: HttpCall,
+): Promise<string> {
+  const { headers } = response;
   const chunks: Buffer[] = [];
+  const readLines = (chunk: Buffer): void => {
+    const end = chunk.lastIndexOf('\n');
+    if (end < 0) return void chunks.push(chunk);
+    const text = Buffer.concat([...chunks.splice(0), chunk.subarray(0, end)]).toString('utf8');
+    chunks.push(chunk.subarray(end + 1));
+    for (const line of text.split('\n')) onLine?.(line, headers);
+  };
+  const hasLines = onLine !== undefined && headers['content-type']?.startsWith(linesMediaType) === true;
   const stopped = () => response.destroy(new Error(`the response has stopped for ${timeoutMillis} ms`));
   // Most responses arrive together with their headers.
   const timer = response.complete ? undefined : setTimeout(stopped, timeoutMillis);
   try {
     for await (const chunk of response) {
-      chunks.push(chunk as Buffer);
+      if (hasLines) readLines(chunk as Buffer);
+      else chunks.push(chunk as Buffer);
       timer?.refresh();
       if (!response.complete) onProgress?.();
     }

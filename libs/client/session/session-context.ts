@@ -67,6 +67,8 @@ export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitM
   readonly isIndependent?: boolean;
   /** The caller retries a failed request itself. */
   readonly isRetriedByCaller?: boolean;
+  /** The request undoes earlier work, so a full queue does not end it. */
+  readonly waitsForRoom?: boolean;
 }
 
 /** One attempt: one or more HTTP requests to the same region. The `session` of its result covers that of `call`. */
@@ -279,6 +281,7 @@ export class SessionContext {
       reservedIn,
       isIndependent = false,
       isRetriedByCaller = false,
+      waitsForRoom,
     }: SendOptions,
     request: Attempt<T>,
   ): Promise<{ readonly result: T; readonly syncing: boolean }> {
@@ -307,6 +310,7 @@ export class SessionContext {
         {
           onlyRegion,
           reservedIn,
+          waitsForRoom,
           isFinal: (error) => isRetriedByCaller || (dependsOnSession && isNotCaughtUp(error)),
         },
       );
@@ -407,18 +411,24 @@ export class WriteAttempts {
   private readonly mayHaveStored = new Set<string>();
   /** The first error that is not retryable, or else the last error. */
   ownError: AtollError | undefined;
+  /** The error of the last attempt that may have stored the command. */
+  private uncertainError: AtollError | undefined;
 
   constructor(private readonly canBeRetried: boolean) {}
 
   failed(region: string, thrown: unknown): void {
     const { error, retryable, mayHaveExecuted } = classifyFailure(thrown);
-    if (mayHaveExecuted && error.code !== 'no_majority') this.mayHaveStored.add(region);
-    else if (!retryable) this.mayHaveStored.delete(region);
+    if (mayHaveExecuted && error.code !== 'no_majority') {
+      this.mayHaveStored.add(region);
+      this.uncertainError = error;
+    } else if (!retryable) this.mayHaveStored.delete(region);
     if (this.ownError?.retryable !== false) this.ownError = error;
   }
 
   /** The error for the caller: `unavailable` if a region rejected the command, but another region may have stored it. */
   errorFor(error: AtollError): AtollError {
+    // `overloaded` would say that nothing was stored.
+    if (error.code === 'overloaded' && this.mayHaveStored.size > 0) return this.uncertainError ?? error;
     const isRejection = !error.retryable || error.code === 'no_majority';
     if (!isRejection || this.mayHaveStored.size === 0) return error;
     const { message, requestId, region } = error;

@@ -114,14 +114,16 @@ export class Admission {
    * Accepts a request, or rejects it before any work is done for it.
    *
    * @param client name of the access token. Requests with the same name share the limits of one client.
+   * @param isShared the request only carries calls, each of which is admitted later. So no queue rejects it
    * @throws OperatingError overloaded, or why the region does not serve
    */
-  admitRequest(kind: RequestClass, client: string): AdmittedRequest {
+  admitRequest(kind: RequestClass, client: string, { isShared = false } = {}): AdmittedRequest {
     const reason = kind === 'operate' ? undefined : this.parts.lifecycle.rejection;
     if (reason) throw reason;
-    const isWrite = kind === 'write';
+    const isWrite = kind === 'write' && !isShared;
     const { requests, bytes } = kind === 'operate' ? this.ofOperators : this.ofClients;
-    if (kind !== 'operate' && this.queue.sheds({ kind, client })) throw this.rejection('delay', client);
+    if (kind !== 'operate' && !isShared && this.queue.sheds({ kind, client }))
+      throw this.rejection('delay', client);
     // Rejects a write before its body is decoded, because rejecting must be far cheaper than executing.
     if (isWrite && !this.parts.workQueue.hasRoom(client, { ahead: this.expectedCommands(client) }))
       throw this.rejection('commands', client);

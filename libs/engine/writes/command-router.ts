@@ -97,6 +97,8 @@ export class CommandRouter {
   async waitForMajority(shard: number, command: PreparedCommand, routing: Routing): Promise<void> {
     const { ownedShards, majority } = this.parts;
     if (!ownedShards.stateOf(shard) || this.consistencyOf(shard, command) !== 'strong') return;
+    // `no_majority` lets the client try another region, and `overloaded` does not.
+    if (routing.failsFast && !routing.wait.tryBegin()) await majority.wait([shard], routing);
     routing.wait.begin();
     await majority.wait([shard], routing);
   }

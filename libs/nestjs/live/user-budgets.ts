@@ -105,7 +105,7 @@ export class UserBudgets {
   of(user: string): UserBudget {
     const { budgets, clock } = this;
     const budget = budgets.get(user) ?? {
-      // A client has 64 connections to a region.
+      // One user must not fill the client's window of calls in flight.
       syncs: new WorkBudget(clock, 8, 20_000),
       strongSyncs: new WorkBudget(clock, 8, 20_000),
       streams: new WorkBudget(clock, 2, 50_000),

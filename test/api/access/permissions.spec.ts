@@ -137,6 +137,8 @@ const revealing = {
   GetErasures: () => [{ query: { ...secret, id: 'erased' } }],
 } satisfies Partial<Record<OperationName, () => ApiRequest[]>>;
 
+const sharedCall = { path: secret, query: {}, headers: {}, body: '' };
+
 const requests: Record<OperationName, () => ApiRequest[]> = {
   ...revealing,
   ChangeEntity: () => [
@@ -162,6 +164,11 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
   Transact: () => [
     { body: { changes: ['ledger', 'vault'].map((type) => ({ type, id: 'a:1', ...set('x') })) } },
   ],
+  ReadCalls: () => [{ body: { calls: [{ ...sharedCall, route: 'GET /v1/entities/:type/:id' }] } }],
+  WriteCalls: () => {
+    const call = { route: 'POST /v1/entities/:type/:id/changes', body: JSON.stringify(set('x')) };
+    return [{ body: { calls: [{ ...sharedCall, ...call }] } }];
+  },
   EraseEntity: () => [{ body: { ...secret, reason: 'x', ...apply } }],
   Verify: () => [{ body: { ...secret, id: 'replayed', deep: true } }],
   Repair: () => [{ body: { entity: secret, ...apply } }],
@@ -194,7 +201,9 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
 
 /** The responses of both processes, over HTTP and gRPC, as JSON. */
 async function sendEverywhere(owner: Owner, name: OperationName, given: ApiRequest): Promise<string[]> {
-  const request = { ...given, headers: { ...headersOf(owner), ...given.headers } };
+  const { authorization, ...ofCall } = headersOf(owner);
+  const headers = { authorization, ...(!name.endsWith('Calls') && ofCall), ...given.headers };
+  const request = { ...given, headers };
   const responses: (ApiResponse | string)[] = [];
   // Only a feed that is rejected throws.
   const problemOf = (error: ServiceError): string => {

@@ -30,6 +30,12 @@ beforeAll(async () => {
 }, apiServerStartMillisMax);
 afterAll(() => apiServers?.stop(), apiServerStartMillisMax);
 
+const streams: Record<string, string> = {
+  '/v1/changes': 'text/event-stream',
+  '/v1/calls/read': 'application/x-ndjson',
+  '/v1/calls/write': 'application/x-ndjson',
+};
+
 describe('the OpenAPI description', () => {
   it('contains all operations of the table', () => {
     const described = Object.values(document.paths).flatMap((methods) => Object.values(methods));
@@ -66,11 +72,7 @@ describe('the OpenAPI description', () => {
         for (const [status, { content }] of Object.entries(responses)) {
           const [media] = Object.entries(content ?? {});
           expect(media?.[0], `${name} ${status}`).toBe(
-            status === '200'
-              ? path === '/v1/changes'
-                ? 'text/event-stream'
-                : 'application/json'
-              : 'application/problem+json',
+            status === '200' ? (streams[path] ?? 'application/json') : 'application/problem+json',
           );
           expect(media?.[1].schema, `${name} ${status}`).toHaveProperty('$ref');
         }

@@ -20,7 +20,7 @@ export interface ClientSettings {
   readonly root: string;
   /** Number of separate clients, which take turns. */
   readonly clients: number;
-  readonly options: ClientLibrary.AtollOptions & { readonly shareRequests?: boolean };
+  readonly options: ClientLibrary.AtollOptions;
 }
 
 export type SenderSettings = HttpSettings | ClientSettings;

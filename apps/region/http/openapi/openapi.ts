@@ -38,6 +38,7 @@ const responseHeaders = {
   'Atoll-Deployment': { description: 'The deployment of the region', schema: text },
   'Atoll-Region': { description: 'The region that sent the response', schema: text },
   'Atoll-Request-Id': { description: 'Id for support, also part of every problem', schema: text },
+  'Atoll-Queued-Ms': { description: 'Time in the queue of a busy process', schema: text },
   'Atoll-Routes': { description: 'Version of `GET /v1/routes`, if that lists processes', schema: text },
   'Atoll-Session': { description: 'Session token for the next request', schema: text },
   'Atoll-Staleness-Ms': {

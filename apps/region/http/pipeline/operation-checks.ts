@@ -1,9 +1,10 @@
 import { z } from 'zod';
 import { handlingGraceMillis } from '@atoll/api/limits.js';
 import { operations } from '@atoll/api/operations.js';
+import { callOperations } from '@atoll/api/operations/calls.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { checkSupported } from '../../operations/request-context.js';
+import { checkSupported, type RequestContext } from '../../operations/request-context.js';
 import { validate } from '../../operations/validation.js';
 import { contextOf, type ApiRequest } from './request.js';
 import { rulesOf } from './route-rules.js';
@@ -24,13 +25,35 @@ export function startOperation(request: ApiRequest, expire: (error: OperatingErr
   if (operation === undefined) return;
   const context = contextOf(request);
   const definition: OperationDefinition = operations[operation];
-  if (definition.query === undefined) validate(noQuery, request.query, '/query');
+  checkOperation(context, definition, request.query);
+  // A feed has no end, and each call of a shared request has its own limit.
+  if (definition.mediaType === 'text/event-stream' || isSharedRequest(request)) return;
+  request.timeout = limitDuration(context, expire);
+}
+
+export function isSharedRequest(request: ApiRequest): boolean {
+  const { operation } = rulesOf(request);
+  return operation !== undefined && operation in callOperations;
+}
+
+/** @throws OperatingError invalid_request, level_not_available, acks_not_available */
+export function checkOperation(
+  context: RequestContext,
+  definition: OperationDefinition,
+  query: unknown,
+): void {
+  if (definition.query === undefined) validate(noQuery, query, '/query');
   checkSupported(context, definition);
-  if (definition.mediaType === 'text/event-stream') return;
-  const millis = context.maxWaitMillis + handlingGraceMillis;
-  request.timeout = setTimeout(
+}
+
+/** Calls `expire` unless the returned timer is cleared in time. */
+export function limitDuration(
+  { maxWaitMillis }: RequestContext,
+  expire: (error: OperatingError) => void,
+): NodeJS.Timeout {
+  return setTimeout(
     () =>
       expire(new OperatingError('deadline_exceeded', 'The response was not ready within the maximum wait.')),
-    Math.ceil(millis / timeoutStepMillis) * timeoutStepMillis,
+    Math.ceil((maxWaitMillis + handlingGraceMillis) / timeoutStepMillis) * timeoutStepMillis,
   ).unref();
 }

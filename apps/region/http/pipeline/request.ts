@@ -19,6 +19,9 @@ export interface ApiRequest extends FastifyRequest {
 
 export type ApiReply = FastifyReply;
 
+/** A response reports a longer time in the queue. The client then lets more calls share a request. */
+export const reportedQueueMillisMin = 5;
+
 /**
  * Reads the request headers on the first call.
  *

@@ -405,11 +405,13 @@ async function giveBack(
 /** Returns the units of one counter, unless its entity was deleted after the spend. */
 async function returnPart(context: SessionContext, part: Taken, note: string): Promise<void> {
   const refund = (options: StepOptions) =>
-    write(context, part, 'return', note, options).catch(ignore('precondition_failed'));
+    write(context, part, 'return', note, { ...options, waitsForRoom: true }).catch(
+      ignore('precondition_failed'),
+    );
   if (await refund({ seen: part.result?.seen ?? {} })) return;
   // A region also rejects the return if it has not applied the entity's events. Without `seen`, it also rejects it after a delete
   // that preceded the spend. So ask the region that has the spend. A replay of the spend returns its result.
-  const there = { onlyRegion: part.storedIn, isIndependent: true };
+  const there = { onlyRegion: part.storedIn, isIndependent: true, waitsForRoom: true };
   const { seen, session } = part.result ?? (await write(context, part, 'spend', part.note, there));
   await refund({ ...there, seen, session });
 }
@@ -420,7 +422,7 @@ function ignore(code: AtollError['code']): (error: unknown) => undefined {
   };
 }
 
-type StepOptions = Pick<SendOptions, 'onlyRegion' | 'isIndependent'> & Partial<SpendResult>;
+type StepOptions = Pick<SendOptions, 'onlyRegion' | 'isIndependent' | 'waitsForRoom'> & Partial<SpendResult>;
 
 async function write(
   context: SessionContext,
