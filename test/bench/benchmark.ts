@@ -1,5 +1,5 @@
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
-import type { OverloadPlan } from './benchmarks/overload.js';
+import type { OverloadPlan } from './benchmarks/overload-plan.js';
 import type { Contender } from './contender.js';
 import type { LinePlot } from './line-plot.js';
 import type { LoadResult } from './load/generator.js';

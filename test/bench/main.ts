@@ -14,7 +14,8 @@ import {
 import { catchUpBenchmark, catchUpComparisons, mixDefault } from './benchmarks/catch-up.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
 import { ordinaryLoadBenchmark } from './benchmarks/ordinary-load.js';
-import { overloadBenchmark, senderKinds } from './benchmarks/overload.js';
+import { senderKinds } from './benchmarks/overload-plan.js';
+import { overloadBenchmark } from './benchmarks/overload.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
