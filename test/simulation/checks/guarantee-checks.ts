@@ -109,6 +109,8 @@ export class GuaranteeChecks {
     ) ?? []) {
       if (includes(seen, dot) || this.losses.isLost(shard, dot) || this.isRemoved(region, shard, dot))
         continue;
+      // A strong read is linearizable, so it may miss a concurrent write, also after a move of its type.
+      if (level.kind === 'strong' && createdMillis > atMillis) continue;
       this.world.tally('stale read');
       const name = `INV-10: ${region} read ${entityKey(entity)} without ${dotKey(dot)}`;
       // By the slowest clock.
