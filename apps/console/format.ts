@@ -7,10 +7,7 @@ import { hint } from './hints.js';
 /** A shorter wait needs no explanation. */
 export const noticeableMillis = 300;
 
-const list = new Intl.ListFormat('en-GB');
-
-/** `us, eu and ap` */
-export const formatList = (names: Iterable<string>): string => list.format(names);
+export { formatList } from '@atoll/client/admin';
 
 const lengthMax = 120;
 

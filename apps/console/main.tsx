@@ -21,16 +21,17 @@ interface Known extends ConsoleInfo {
   readonly types: readonly EntityTypeDescription[];
   /** The role of the access token. */
   readonly role: string;
+  readonly deployment: string;
 }
 
 async function readKnown(): Promise<Known> {
   const info = await readInfo();
   terminal.value = info.terminal;
-  const [{ types }, { role }] = await Promise.all([
+  const [{ types }, { role, deployment }] = await Promise.all([
     readAnywhere(info.regions, (client, signal) => client.request('GET /v1/types', {}, { signal })),
     readAnywhere(info.regions, (client, signal) => client.request('GET /v1/caller', {}, { signal })),
   ]);
-  return { ...info, types, role };
+  return { ...info, types, role, deployment };
 }
 
 function firstScreen(known: Known | undefined): string {
@@ -75,13 +76,15 @@ function Console() {
   const counts = useMemo(() => regions && new ConflictCounts(regions), [regions]);
   useEffect(() => () => counts?.close(), [counts]);
   const isDevelopment = known.value?.isDevelopment === true;
+  const deployment = isDevelopment ? undefined : known.value?.deployment;
   const [, named = '', part = '', id = ''] = segmentsOf(path.value);
   // Play writes examples to the regions. Deployed regions must not have it, whatever the address says.
   const screens = ['entities', 'regions', 'conflicts', ...(isDevelopment ? ['play'] : [])];
   const screen = screens.includes(named) ? named : firstScreen(known.value);
   useEffect(() => {
-    document.title = `${screen.charAt(0).toUpperCase()}${screen.slice(1)} – Atoll`;
-  }, [screen]);
+    const parts = [`${screen.charAt(0).toUpperCase()}${screen.slice(1)}`, deployment, 'Atoll'];
+    document.title = parts.filter((one) => one !== undefined).join(' – ');
+  }, [screen, deployment]);
   const followsChanges = screen === 'play' || (screen === 'entities' && id !== '');
   useEffect(
     () => (isDevelopment && !followsChanges ? keepLinks() : undefined),
@@ -110,7 +113,14 @@ function Console() {
             )}
           </Link>
         </nav>
-        <span>{isDevelopment && 'Development stack on this machine'}</span>
+        <span>
+          {isDevelopment && 'Development stack on this machine'}
+          {deployment !== undefined && (
+            <>
+              Deployment <b>{deployment}</b>
+            </>
+          )}
+        </span>
         <KeysDialog />
         {known.value !== undefined && canObserve(known.value.role) && (
           <InMemoryNote regions={known.value.regions} />

@@ -6,6 +6,8 @@ import { formatError } from './format.js';
 export interface RegionFailure {
   readonly sinceMillis: number;
   readonly reason: string;
+  /** Whether the region itself has responded, with an error such as a wrong token. */
+  readonly isRejected: boolean;
 }
 
 /**
@@ -72,7 +74,11 @@ export class RegionPoll<Answer> {
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;
       const sinceMillis = this.failures.value.get(region)?.sinceMillis ?? Date.now();
-      this.setFailure(region, { sinceMillis, reason: formatError(error) });
+      this.setFailure(region, {
+        sinceMillis,
+        reason: formatError(error),
+        isRejected: error.code !== 'unavailable',
+      });
     }
     this.atMillis.value = Date.now();
   }

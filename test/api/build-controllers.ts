@@ -25,7 +25,8 @@ export function buildControllers(
 ): Controllers {
   const { commands, reader, sessions, queries, pointInTime, history } = process;
   const { conflicts, feeds, barriers, owners } = process;
-  const identity = { ...process.identity, region: process.log.identity.region, allRegions };
+  const { deployment, region } = process.log.identity;
+  const identity = { ...process.identity, deployment, region, allRegions };
   const errors = { report };
   const types = new KnownTypes(process.types);
   const permissions = new PermissionChecks(

@@ -110,6 +110,8 @@ export class MemoryApiServers {
   readonly links = new FixedLinks(5);
   readonly clusters: MemoryClusters;
   readonly databases = new Map<string, MemoryDatabase>();
+  /** The version that a process reports, if it starts later. */
+  readonly versions = new Map<string, string>();
   private readonly network: MemoryNetwork;
   private readonly apiServers = new Map<string, MemoryApiServer>();
   /** Offset of the wall clocks of the processes to those of their databases. */
@@ -276,6 +278,7 @@ export class MemoryApiServers {
     const [region = name, place = '1'] = name.split('#');
     const config: RegionProcessConfig = {
       processId: `${region}-${place}`,
+      version: this.versions.get(name) ?? host.version,
       address: `${region}:${place}`,
       types,
       allRegions: this.regions,

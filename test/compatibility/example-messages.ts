@@ -192,7 +192,7 @@ export const responses: {
   prevoted: { kind: 'prevoted', granted: false, promised: epoch },
   confirmed: { kind: 'confirmed', promised: epoch, actor: 'eu~1' },
   leader: { kind: 'leader', region: 'eu', epoch },
-  status: { kind: 'status', promised: epoch, decided: epoch, leader: 'eu' },
+  status: { kind: 'status', promised: epoch, decided: epoch, leader: 'eu', isLeaderless: false },
   mode: { kind: 'mode', mode: 'strong', phase: 0, closed: ['eu'] },
   revoked: { kind: 'revoked', isRevoked: false },
   published: { kind: 'published', damaged: ['a'] },
@@ -269,6 +269,7 @@ export const report: Response = {
   kind: 'report',
   report: {
     process: 'eu-1',
+    version: '0.1.0',
     uptimeMillis: 1,
     owned: [0],
     problem: 'p',

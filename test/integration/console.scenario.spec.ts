@@ -691,7 +691,7 @@ describe('Regions', () => {
     expect(await violations(page)).toEqual([]);
     await regions.stack.link('us', 'eu').cut();
     await regions.stack.link('eu', 'us').cut();
-    await page.getByRole('heading', { name: 'us receives no heartbeats from eu' }).waitFor();
+    await page.getByText('Cause: us has no contact with eu').waitFor();
     await page.getByText('What to do').press('Enter');
     await page.getByText('Repair the network').waitFor();
     expect(await notReachedByTab(page)).toEqual([]);
@@ -722,7 +722,7 @@ describe('Regions', () => {
     await page.getByRole('button', { name: 'Cut us and eu' }).click();
     await page.getByRole('button', { name: 'Connect us and eu' }).waitFor();
     await page.getByRole('link', { name: 'Regions', exact: true }).click();
-    await page.getByRole('heading', { name: 'us receives no heartbeats from eu' }).waitFor();
+    await page.getByText('Cause: us has no contact with eu').waitFor();
   });
 
   it('is shown instead of Play for deployed regions', async () => {
@@ -746,7 +746,7 @@ describe('Regions', () => {
       response.writeHead(503).end('<h1>No server</h1>'),
     );
     await page.goto(`${(await serveDeployed({ ap: loadBalancer })).url}/regions`);
-    await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+    await page.getByText('Cause: ap does not respond').waitFor();
     await page.getByRole('cell', { name: 'status 503' }).waitFor();
   });
 
@@ -759,7 +759,7 @@ describe('Regions', () => {
     try {
       await page.setViewportSize({ width: 390, height: 844 });
       await page.goto(`${partial.url}/regions`);
-      await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+      await page.getByText('Cause: ap does not respond').waitFor();
       await expect.poll(() => page.locator('td', { hasText: /^ready$/ }).count()).toBe(2);
       expect(await tooWide(page)).toEqual([]);
       expect(await violations(page)).toEqual([]);
@@ -1068,7 +1068,7 @@ it('shows a region that has stopped with the command to run, then the events tha
   await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
 
   await regions.shutDown('ap');
-  await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+  await page.getByText('Cause: ap does not respond').waitFor();
   for (const region of ['us', 'eu'])
     await expect
       .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))

@@ -104,8 +104,8 @@ describe('atoll status', () => {
       expect(result.code).toBe(0);
       return result;
     }, apiServerStartMillisMax);
-    expect(out).toMatch(/^region +state +actor +processes +shards served +pending +quarantined$/m);
-    expect(out).toMatch(/^us +ready +us~1 +1 +4 of 4 +0 +0$/m);
+    expect(out).toMatch(/^region +state +actor +processes +shards served +pending +quarantined +version$/m);
+    expect(out).toMatch(/^us +ready +us~1 +1 +4 of 4 +0 +0 +0\.0\.0$/m);
     const [us, eu] = JSON.parse((await atoll(['--output', 'json', 'status'])).out) as object[];
     expect(us).toMatchObject({ region: 'us', up: true, topology: { shards: 4 }, links: [{ region: 'eu' }] });
     expect(eu).toMatchObject({ region: 'eu', strong: { number: 1 } });
@@ -144,7 +144,7 @@ describe('atoll status', () => {
     expect(code).toBe(3);
     expect(out).toMatch(/^us +ready/m);
     expect(out).toMatch(/^mars +unreachable$/m);
-    expect(out).toMatch(/^mars is unreachable: .*ECONNREFUSED.*nothing listens/m);
+    expect(out).toMatch(/^Cause: mars does not respond: .*ECONNREFUSED.*nothing listens/m);
   });
 
   it('shows the other regions while one rejects the token, and ends with 4', async () => {
@@ -153,7 +153,9 @@ describe('atoll status', () => {
     const { code, out } = await atoll(['status']);
     links.mockRestore();
     expect(code).toBe(4);
-    expect(out).toMatch(/^us +ready[^]*^eu +rejected$[^]*^eu rejects the request: .*token is not valid/m);
+    expect(out).toMatch(
+      /^Cause: eu rejects the request: .*token is not valid[^]*^us +ready[^]*^eu +rejected$/m,
+    );
   });
 
   it('shows a problem of the deployment with its remedy, and ends with 1 unless it is a warning', async () => {
@@ -167,7 +169,8 @@ describe('atoll status', () => {
       ]);
       await vi.waitFor(async () => {
         const { code, out } = await atoll(['status']);
-        expect(out).toContain(`${severity}: eu reports for Postgres: it is old: upgrade it`);
+        const label = severity === 'error' ? 'Cause' : 'warning';
+        expect(out).toContain(`${label}: eu reports for Postgres: it is old: upgrade it`);
         expect(code).toBe(expected);
       }, apiServerStartMillisMax);
     }

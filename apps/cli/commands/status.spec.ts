@@ -55,6 +55,8 @@ it('names the versions of two regions that do not work together', async () => {
   await expect.poll(afterHeartbeat).toMatch(/us has protocol version \d+ .* eu has protocol version 101/);
 });
 
-it('says first that the data is in memory', async () => {
-  expect(await status()).toMatch(/^The data is in memory, and is lost when `atoll dev` stops\./);
+it('says above the regions that the data is in memory', async () => {
+  expect(await status()).toMatch(
+    /^The data is in memory, and is lost when `atoll dev` stops\..*\n\nregion /m,
+  );
 });

@@ -1,27 +1,28 @@
 import type { Command } from 'commander';
 import { AtollError, NoResponse, RequestRejected } from '@atoll/client';
 import {
-  deploymentProblemOf,
+  countLedShards,
   describeProcesses,
   describeState,
+  describeVersions,
+  diagnose,
   eventsNotReceived,
-  incompatibilitiesOf,
+  hasMixedVersions,
   isConnecting,
-  isPartitioned,
   isReplicating,
-  problemsOf,
   processProblemsOf,
   readLinks,
   readVoters,
   readShards,
   readTopology,
   unexplainedFailure,
-  unfinishedOperations,
-  warningsOf,
-  withSettingsCompared,
+  type Diagnosis,
+  type Effect,
+  type FailedRegion,
   type HealthProblem,
   type LinkInfo,
   type RegionClient,
+  type RunningRegion,
   type ShardInfo,
   type VoterStatus,
   type Topology,
@@ -42,7 +43,9 @@ const watchIntervalMillis = 1_000;
 
 export function addStatusCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    cli.command('status').description('state of the regions and of the replication between them'),
+    cli
+      .command('status')
+      .description('what fails for users and why, and the state of the regions and their replication'),
     {
       withRegion: false,
     },
@@ -52,11 +55,13 @@ export function addStatusCommand(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         const regions = await connectRegions(flags);
         while (!output.readerGone.aborted) {
-          const answers = withContacts(withAllOperations(await Promise.all(regions.map(statusOf))));
-          const asText = (): void => show(answers, output);
+          const read = await Promise.all(regions.map(statusOf));
+          const diagnosis = diagnose(read);
+          const answers = read.map((answer) => withDiagnosis(answer, diagnosis));
+          const asText = (): void => show(answers, diagnosis, output);
           if (flags.watch !== true) {
             output.answer(answers, asText);
-            return exitCodeFor(answers);
+            return exitCodeFor(answers, diagnosis);
           }
           output.each(answers, asText);
           await pause(output, watchIntervalMillis);
@@ -66,105 +71,49 @@ export function addStatusCommand(cli: Command, invocation: Invocation): void {
     );
 }
 
-interface RunningStatus {
-  readonly region: string;
-  readonly up: true;
-  readonly topology: Topology;
-  readonly links: readonly LinkInfo[];
+interface RunningStatus extends RunningRegion {
   /** `undefined` while the database of the region does not respond. */
-  readonly strong: VoterStatus | undefined;
-  /** `undefined` likewise. */
   readonly shards: readonly ShardInfo[] | undefined;
 }
-interface DownStatus {
-  readonly region: string;
-  readonly up: false;
-  /** `rejected`: it responds with an error, for example to a wrong token. */
-  readonly state: 'unreachable' | 'rejected';
-  readonly error: string;
+interface DownStatus extends FailedRegion {
   readonly exitCode: number;
 }
-type RegionStatus =
+type RegionStatus = { readonly effects: readonly Effect[] } & (
   | DownStatus
   | (RunningStatus & {
       /** Regions that respond, but exchange no heartbeats with this region, in at least one direction. */
       readonly partitionedFrom: readonly string[];
-    });
+    })
+);
+
+function withDiagnosis(answer: RunningStatus | DownStatus, diagnosis: Diagnosis): RegionStatus {
+  const { region } = answer;
+  const { reports } = diagnosis;
+  const effects = diagnosis.effects.get(region) ?? [];
+  if (!answer.up) return { ...answer, effects };
+  const compared = reports.running.find((one) => one.region === region);
+  return { ...answer, ...compared, effects, partitionedFrom: reports.partitionedFrom(region) };
+}
 
 /** 0 only if everything is known, and works. Warnings do not count. */
-function exitCodeFor(answers: readonly RegionStatus[]): number {
-  if (answers.some(hasForked)) return exitCodes.failedCheck;
+function exitCodeFor(answers: readonly RegionStatus[], { reports, causes }: Diagnosis): number {
+  if (causes.some(({ runbook }) => runbook === 'atoll-fork')) return exitCodes.failedCheck;
   const running = answers.filter((answer) => answer.up);
   const failed = answers.find((answer) => !answer.up);
   if (failed) return failed.exitCode;
-  if (running.some((answer) => isDown(answer) || answer.partitionedFrom.length > 0))
-    return exitCodes.unreachable;
+  const isDown = running.some(({ strong, topology }) => strong === undefined || !isReplicating(topology));
+  if (isDown || reports.silentLinks.length > 0) return exitCodes.unreachable;
   const isUnfinished =
-    operationsOf(answers).some(({ harmful }) => harmful) ||
+    reports.operations.some(({ harmful }) => harmful) ||
     running.some(({ topology }) => topology.state === 'joining');
   if (isUnfinished) return exitCodes.notConverged;
   if (running.some(({ topology }) => !topology.ready || processProblemsOf(topology).length > 0))
     return exitCodes.unreachable;
-  if (running.some(({ topology }) => isConnecting(topology))) return exitCodes.notConverged;
-  const hasProblems = running.some(({ topology, links }) => problemsOf(topology, links).length > 0);
-  return hasProblems ? exitCodes.failedCheck : exitCodes.ok;
-}
-
-function hasForked(answer: RegionStatus): boolean {
-  if (!answer.up) return false;
-  const { forks, stoppedStreams } = answer.topology;
-  return forks.length > 0 || stoppedStreams.some(({ reason }) => reason === 'fork');
-}
-
-/** Whether a region is down for the other regions. Without a database that it may use, a region sends no heartbeats. */
-function isDown(answer: RunningStatus | DownStatus): boolean {
-  return !answer.up || answer.strong === undefined || !isReplicating(answer.topology);
-}
-
-function topologiesOf(answers: readonly (RunningStatus | DownStatus)[]): readonly Topology[] {
-  return answers.flatMap((answer) => (answer.up ? [answer.topology] : []));
-}
-
-function operationsOf(answers: readonly (RunningStatus | DownStatus)[]): readonly UnfinishedOperation[] {
-  return unfinishedOperations(topologiesOf(answers));
-}
-
-function withAllOperations(
-  answers: readonly (RunningStatus | DownStatus)[],
-): readonly (RunningStatus | DownStatus)[] {
-  const all = topologiesOf(answers);
-  return answers.map((answer) =>
-    answer.up ? { ...answer, topology: withSettingsCompared(answer.topology, all) } : answer,
+  const isStarting = running.some(
+    ({ topology, strong }) => isConnecting(topology) || strong?.shards.some(({ leaderless }) => leaderless),
   );
-}
-
-function withContacts(answers: readonly (RunningStatus | DownStatus)[]): readonly RegionStatus[] {
-  const operations = operationsOf(answers);
-  const down = new Set(answers.filter(isDown).map(({ region }) => region));
-  const silent = new Set(
-    answers.flatMap((answer) => {
-      // A region without shards receives no heartbeats.
-      if (!answer.up || answer.topology.servedShards === 0) return [];
-      return answer.links
-        .filter((link) => link.incompatibleVersion === null && isPartitioned(answer.region, link, operations))
-        .map((link) => pair(link, answer));
-    }),
-  );
-  return answers.map((answer) => {
-    if (!answer.up) return answer;
-    const others = isDown(answer) ? [] : answer.links.filter((link) => !down.has(link.region));
-    const partitioned = others.filter(
-      (link) => silent.has(pair(link, answer)) || silent.has(pair(answer, link)),
-    );
-    return { ...answer, partitionedFrom: partitioned.map(({ region }) => region) };
-  });
-}
-
-interface Named {
-  readonly region: string;
-}
-function pair(from: Named, to: Named): string {
-  return `${from.region}->${to.region}`;
+  if (isStarting) return exitCodes.notConverged;
+  return causes.length > 0 ? exitCodes.failedCheck : exitCodes.ok;
 }
 
 async function statusOf(client: RegionClient): Promise<RunningStatus | DownStatus> {
@@ -194,11 +143,12 @@ const unknown = '?';
 
 function regionRow(answer: RegionStatus): readonly string[] {
   if (!answer.up) return [answer.region, answer.state];
-  const { topology, strong, partitionedFrom } = answer;
+  const { topology, strong, partitionedFrom, effects } = answer;
   const { isolated, clock, actor, servedShards, shards, processes, pending, quarantined } = topology;
   const state = [
     describeState(topology),
     ...(strong === undefined && topology.state === 'serving' ? ['its database does not respond'] : []),
+    ...(effects.includes('no-majority') ? ['no majority'] : []),
     ...(isolated ? ['cannot reach its Kafka'] : []),
     ...(isConnecting(topology) ? ['still connects to its Kafka'] : []),
     ...(partitionedFrom.length > 0 ? [`partitioned from ${partitionedFrom.join(', ')}`] : []),
@@ -212,41 +162,24 @@ function regionRow(answer: RegionStatus): readonly string[] {
     describeProcesses(processes) ?? unknown,
     `${servedShards} of ${shards}`,
     ...counts,
+    describeVersions(topology),
   ];
 }
 
 /** Younger records are on their way. */
 const outboxAgeMillisMin = 1_000;
 
-/** The notes for which the row of a region has no room. */
+/** The work in progress for which the row of a region has no room. */
 function notesOf(answer: RegionStatus): readonly string[] {
-  if (!answer.up)
-    return [
-      `${answer.region} ${answer.state === 'rejected' ? 'rejects the request' : 'is unreachable'}: ${answer.error}`,
-    ];
-  const { region, topology, links, partitionedFrom } = answer;
-  const { problem, problems, forks, stoppedStreams, indexes, outbox } = topology;
-  const sentence = ({ text, detail }: HealthProblem): string =>
-    detail === undefined ? text : `${text}: ${detail}`;
+  if (!answer.up) return [];
+  const { region, topology, links } = answer;
+  const { indexes, outbox, waitsFor } = topology;
   const building = isReplicating(topology) ? indexes.filter(({ ready }) => !ready) : [];
-  // A region that is checking waits for calls too.
-  const failed = links.filter(
-    (link) =>
-      unexplainedFailure(topology, link) !== null &&
-      [...partitionedFrom, ...topology.waitsFor].includes(link.region),
+  const awaited = links.filter(
+    (link) => waitsFor.includes(link.region) && unexplainedFailure(topology, link) !== null,
   );
   return [
-    ...(problem === null ? [] : [`${region} is not ready: ${problem}`]),
-    ...processProblemsOf(topology).map(sentence),
-    ...failed.map(({ failure }) => `${region} cannot call ${failure}`),
-    ...problems
-      .filter(({ severity }) => severity === 'error')
-      .map((one) => `error: ${sentence(deploymentProblemOf(region, one))}`),
-    ...warningsOf(topology).map((one) => `warning: ${sentence(one)}`),
-    ...forks.map(({ detail }) => `The regions have forked: ${detail}. Follow the runbook atoll-fork.`),
-    ...stoppedStreams.map(
-      ({ dot, advice }) => `${region} stores nothing more of this stream, from ${dot} on: ${advice}`,
-    ),
+    ...awaited.map(({ failure }) => `${region} cannot call ${failure}`),
     ...(outbox && outbox.ageMillis >= outboxAgeMillisMin
       ? [
           `${region} has at least ${outbox.records} records in its outbox; the oldest has waited ${Math.round(outbox.ageMillis / 1_000)} s for Kafka`,
@@ -256,8 +189,40 @@ function notesOf(answer: RegionStatus): readonly string[] {
       ({ type, name, done, total }) =>
         `${region} builds the index ${name} of ${type}: ${done} of ${total} entities`,
     ),
-    ...links.flatMap((link) => incompatibilitiesOf(link).map(sentence)),
   ];
+}
+
+/** The effect on users, and then each cause with its runbook. */
+function showDiagnosis(
+  { headline, furtherEffects, causes, warnings, reports }: Diagnosis,
+  output: Output,
+): void {
+  output.say(headline);
+  if (furtherEffects !== '') output.say(furtherEffects);
+  const sentence = ({ text, detail }: HealthProblem): string => {
+    if (detail === undefined) return text;
+    return detail.includes('\n') ? `${text}:\n  ${detail.replaceAll('\n', '\n  ')}` : `${text}: ${detail}`;
+  };
+  // `showOperation` says more about an operation.
+  const shown = causes.filter(({ runbook }) => runbook !== 'unfinished-operation');
+  for (const [index, cause] of shown.entries()) {
+    output.hint(`\n${index === 0 ? 'Cause' : 'Also'}: ${sentence(cause)}`);
+    output.say(`Next: follow the runbook ${cause.runbook}`);
+  }
+  for (const operation of reports.operations) showOperation(operation, output);
+  for (const warning of warnings) output.hint(`\nwarning: ${sentence(warning)}`);
+}
+
+/** During an upgrade, a row for each process. */
+function showVersions(topologies: readonly Topology[], output: Output): void {
+  if (!hasMixedVersions(topologies)) return;
+  const rows = topologies.flatMap(({ region, process, version, processes }) =>
+    processes === null
+      ? [[region, process, unknown, version]]
+      : processes.map((one) => [region, one.id, one.address, one.version ?? unknown]),
+  );
+  output.say();
+  output.table({ columns: ['region', 'process', 'address', 'version'], rows });
 }
 
 function showLargeEntities(answers: readonly RegionStatus[], output: Output): void {
@@ -277,15 +242,19 @@ function showLargeEntities(answers: readonly RegionStatus[], output: Output): vo
 const inMemoryNote =
   'The data is in memory, and is lost when `atoll dev` stops. `atoll dev --servers` starts Postgres and Kafka.';
 
-function show(answers: readonly RegionStatus[], output: Output): void {
-  const topologies = topologiesOf(answers);
+function show(answers: readonly RegionStatus[], diagnosis: Diagnosis, output: Output): void {
+  const topologies = diagnosis.reports.running.map(({ topology }) => topology);
+  showDiagnosis(diagnosis, output);
+  output.say();
+  // The clients reject a response of a second deployment.
+  if (topologies[0]) output.say(`Deployment: ${topologies[0].deployment}`);
   if (topologies.some(({ inMemory }) => inMemory)) output.hint(`${inMemoryNote}\n`);
   output.table({
-    columns: ['region', 'state', 'actor', 'processes', 'shards served', 'pending', 'quarantined'],
+    columns: ['region', 'state', 'actor', 'processes', 'shards served', 'pending', 'quarantined', 'version'],
     rows: answers.map(regionRow),
   });
   for (const note of answers.flatMap(notesOf)) output.hint(`\n${note}`);
-  for (const operation of operationsOf(answers)) showOperation(operation, output);
+  showVersions(topologies, output);
   showLargeEntities(answers, output);
   const voters = answers.flatMap((answer) =>
     answer.up && answer.strong !== undefined ? [{ topology: answer.topology, strong: answer.strong }] : [],
@@ -293,7 +262,14 @@ function show(answers: readonly RegionStatus[], output: Output): void {
   if (voters.some(({ strong }) => strong.shards.some(({ promised }) => promised !== ''))) {
     output.say();
     output.table({
-      columns: ['region', 'voters of strong shards', 'leader of', 'epochs', 'leaving voters'],
+      columns: [
+        'region',
+        'voters of strong shards',
+        'leader of',
+        'without a leader',
+        'epochs',
+        'leaving voters',
+      ],
       rows: voters.map(({ topology, strong }) => strongRow(strong, topology)),
     });
   }
@@ -364,19 +340,18 @@ function describeHeartbeat({ lastHeartbeatMillisAgo: ago }: LinkInfo): string {
 }
 
 /** Epochs are shown with the number of shards in each: `2.1 × 3`. */
-function strongRow(
-  { shards, former, ...membership }: VoterStatus,
-  { region, shards: all }: Topology,
-): readonly string[] {
+function strongRow(strong: VoterStatus, { region, shards: all }: Topology): readonly string[] {
+  const { shards, former, ...membership } = strong;
   const epochs = new Map<string, number>();
   for (const { decided } of shards) epochs.set(decided, (epochs.get(decided) ?? 0) + 1);
-  const leaders = shards.filter(({ leader }) => leader === region).length;
+  const leaderless = shards.filter((shard) => shard.leaderless).length;
   const shown = [...epochs].sort().map(([epoch, count]) => `${epoch === '' ? 'none' : epoch} × ${count}`);
   const leaving = former.filter(({ retired }) => !retired);
   return [
     region,
     describeMembership(membership),
-    `${shards.length < all ? unknown : leaders} of ${all}`,
+    `${countLedShards(strong, all) ?? unknown} of ${all}`,
+    String(leaderless),
     [...shown, ...(shards.length < all ? [`${unknown} × ${all - shards.length}`] : [])].join(', '),
     leaving.map((one) => one.region).join(', '),
   ];

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { noResponseOf, problemsOf, type LinkInfo, type Topology } from '@atoll/client/admin';
+import { diagnose, problemsOf, type LinkInfo, type Topology } from '@atoll/client/admin';
 import { parseMarkdown } from './markdown.js';
 
 it('reads the blocks of a runbook', () => {
@@ -63,7 +63,10 @@ it('has a runbook for each problem of a region', () => {
     lastHeartbeatMillisAgo: null,
     incompatibleVersion: '1, 3',
   };
-  const problems = [noResponseOf('ap', 'rejected'), ...problemsOf(topology, [link as unknown as LinkInfo])];
+  const problems = [
+    ...diagnose([{ region: 'ap', up: false, state: 'unreachable', error: 'timeout' }]).causes,
+    ...problemsOf(topology, [link as unknown as LinkInfo]),
+  ];
   expect(problems).toHaveLength(7);
   for (const { runbook } of problems)
     expect(

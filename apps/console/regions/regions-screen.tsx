@@ -1,14 +1,18 @@
-import { useEffect, useMemo } from 'preact/hooks';
+import { useEffect, useMemo, useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import {
+  countLedShards,
   describeProcesses,
   describeState,
+  describeVersions,
   eventsNotReceived,
+  hasMixedVersions,
   isReplicating,
   isSilent,
   type HealthProblem,
   type LinkInfo,
   type RecentLag,
+  type Topology,
 } from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
 import { formatAge, formatCount, formatEntities, formatList } from '../format.js';
@@ -34,35 +38,48 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
   const view = useMemo(() => new RegionsView(regions), []);
   useEffect(() => () => view.close(), []);
   const isLate = useIsLate();
+  const lastRunbook = useRef<string | undefined>(undefined);
   if (view.awaited.value.length > 0 && !isLate) return <main class="wide" aria-busy="true" />;
-  const problems = view.problems.value;
-  const [worst, ...others] = problems;
+  const { causes, warnings } = view.diagnosis.value;
+  const problems = [...causes, ...warnings];
+  const [worst] = causes;
+  const others = problems.filter((problem) => problem !== worst);
   /** Whether no problem above has the same runbook. */
   const isNew = (problem: HealthProblem): boolean =>
     problems.find(({ runbook }) => runbook === problem.runbook) === problem;
+  // An open runbook stays open while a tab that was hidden reads the regions again.
+  if (worst !== undefined || view.unknown.value.length === 0) lastRunbook.current = worst?.runbook;
   const { headline, lead } = summarise(view);
+  const statuses = [...view.current.value.values()];
+  // A type can become strong before its schema says so.
   const hasStrong =
     types.some(({ consistency }) => consistency === 'strong') ||
-    [...view.answers.value.values()].some(({ shards }) => shards?.hasElected);
-  const hasDelays = [...view.answers.value.values()].some(({ lags }) =>
-    lags.some((lag) => newestOf(lag) !== undefined),
-  );
+    [...view.answers.value.values()].some(({ strong }) =>
+      strong?.shards.some(({ promised }) => promised !== ''),
+    );
+  const hasDelays = statuses.some(({ lags }) => lags.some((lag) => newestOf(lag) !== undefined));
   return (
     <main class="wide">
       <header class="title">
         <div role="status">
           <h1>{headline}</h1>
-          <p class="lead">{hint(lead)}</p>
+          {lead !== '' && <p class="lead">{lead}</p>}
+          {worst !== undefined && (
+            <p class="lead">
+              <strong>Cause: {worst.text}.</strong>
+            </p>
+          )}
+          {worst?.detail !== undefined && <p class="note lines">{hint(worst.detail)}</p>}
         </div>
         <time class="note">{new Date(view.atMillis.value).toISOString().slice(11, 19)} UTC</time>
       </header>
-      {worst !== undefined && <Runbook key={worst.runbook} name={worst.runbook} />}
+      {lastRunbook.current !== undefined && <Runbook key={lastRunbook.current} name={lastRunbook.current} />}
       {others.length > 0 && (
         <ul class="problems">
           {others.map((problem) => (
             <li key={problem.text}>
               {problem.text}
-              {problem.detail !== undefined && <p class="note">{hint(problem.detail)}</p>}
+              {problem.detail !== undefined && <p class="note lines">{hint(problem.detail)}</p>}
               {isNew(problem) && <Runbook name={problem.runbook} />}
             </li>
           ))}
@@ -78,6 +95,7 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
       <h2>Regions</h2>
       {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
       <Regions view={view} hasStrong={hasStrong} />
+      <Versions topologies={statuses.map(({ topology }) => topology)} />
       <h2>Are the regions equal?</h2>
       <LastRun view={view} />
       {processes.length > 0 && (
@@ -119,38 +137,29 @@ function LastRun({ view }: { readonly view: RegionsView }) {
   );
 }
 
-/** The worst problem, or that there is none. */
-function summarise({ regions, failures, problems, awaited, removed }: RegionsView): {
+/** The effect on users, or that there is none. */
+function summarise({ diagnosis, unknown }: RegionsView): {
   readonly headline: string;
   readonly lead: string;
 } {
-  const [worst] = problems.value;
-  if (worst !== undefined) {
-    const goesOn = worst.isContact && failures.value.size < regions.length;
-    const cause = worst.detail === undefined ? '' : ` The cause: ${worst.detail}`;
-    const lead = goesOn
-      ? `The others go on. What is missing arrives when the contact returns.${cause}`
-      : worst.detail;
-    return { headline: worst.text, lead: lead ?? '' };
-  }
-  if (awaited.value.length > 0)
-    return { headline: `No answer yet from ${formatList(awaited.value)}`, lead: '' };
-  if (removed.value.length > 0) {
-    const lead = `An operator has removed ${formatList(removed.value)}. The others are in contact with each other.`;
-    return { headline: 'All remaining regions are healthy', lead };
-  }
-  return {
-    headline: 'All regions are healthy',
-    lead: 'Each region answers, and is in contact with all others.',
-  };
+  const { headline, furtherEffects, causes, reports } = diagnosis.value;
+  const title = headline.replace(/\.$/, '');
+  if (causes.length > 0) return { headline: title, lead: furtherEffects };
+  if (unknown.value.length > 0)
+    return { headline: `No answer yet from ${formatList(unknown.value)}`, lead: '' };
+  const lead =
+    reports.removed.length > 0
+      ? `An operator has removed ${formatList(reports.removed)}. The others are in contact with each other.`
+      : 'Each region answers, and is in contact with all others.';
+  return { headline: title, lead };
 }
 
 /** Rows are where changes arrive, columns where they come from. */
 function Links({ view }: { readonly view: RegionsView }) {
-  const { answers, failures, removed } = view;
-  const regions = view.regions.filter((region) => !removed.value.includes(region));
+  const { removed } = view.diagnosis.value.reports;
+  const regions = view.regions.filter((region) => !removed.includes(region));
   const placeOf = (region: string): number => view.regions.indexOf(region);
-  const statusOf = (region: string) => (failures.value.has(region) ? undefined : answers.value.get(region));
+  const statusOf = (region: string) => view.current.value.get(region);
   return (
     <Scrolling name="Links between regions">
       <table class="matrix">
@@ -175,7 +184,7 @@ function Links({ view }: { readonly view: RegionsView }) {
                 const status = statusOf(region);
                 const link = status?.links.find((one) => one.region === from);
                 const lag = status?.lags.find((one) => one.from === from);
-                const [sent, stored] = [statusOf(from)?.shards?.all, status?.shards?.all];
+                const [sent, stored] = [statusOf(from)?.shards, status?.shards];
                 // The two answers are of different moments, so they cannot show that nothing waits.
                 const compared = sent && stored && eventsNotReceived(from, { from: sent, to: stored });
                 const behind = link?.behindHere ?? (compared || undefined);
@@ -255,7 +264,15 @@ function Delays({ lag, place }: Pick<LinkCellProps, 'place'> & { readonly lag: R
 }
 
 const strongColumn = 'Leads strong shards';
-const allColumns = ['State', strongColumn, 'Processes', 'Clock', 'Events that wait', 'In quarantine'];
+const allColumns = [
+  'State',
+  strongColumn,
+  'Processes',
+  'Clock',
+  'Events that wait',
+  'In quarantine',
+  'Version',
+];
 
 function Regions({ view, hasStrong }: { readonly view: RegionsView; readonly hasStrong: boolean }) {
   const isShown = (_: unknown, column: number): boolean => hasStrong || allColumns[column] !== strongColumn;
@@ -273,7 +290,7 @@ function Regions({ view, hasStrong }: { readonly view: RegionsView; readonly has
         </thead>
         <tbody>
           {view.regions.map((region, index) => (
-            <tr key={region} class={view.failures.value.has(region) ? 'old' : ''}>
+            <tr key={region} class={view.current.value.has(region) ? '' : 'old'}>
               <th scope="row" class={`region region-${index}`}>
                 {region}
               </th>
@@ -300,26 +317,67 @@ function Regions({ view, hasStrong }: { readonly view: RegionsView; readonly has
 type Cell = readonly [text: string, isBad: boolean];
 
 /** A cell for each of `allColumns`, or only the state if nothing else is known. */
-function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: string): readonly Cell[] {
-  if (removed.value.includes(region)) return [['removed', false]];
-  const failure = failures.value.get(region);
-  const status = answers.value.get(region);
+function cellsOf(view: RegionsView, region: string): readonly Cell[] {
+  const { reports, effects } = view.diagnosis.value;
+  if (reports.removed.includes(region)) return [['removed', false]];
+  const failure = view.failures.value.get(region);
+  const status = view.answers.value.get(region);
   if (status === undefined) return [[failure?.reason ?? 'no answer yet', failure !== undefined]];
-  const { topology, shards } = status;
   // Its last numbers would look like the present ones.
-  if (failure !== undefined)
-    return [[`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true]];
+  if (!view.current.value.has(region)) {
+    const ageMillis = Math.max(0, view.nowMillis.value - status.atMillis);
+    return [[`no answer for ${formatAge(ageMillis)}`, failure !== undefined]];
+  }
+  const { topology, strong } = status;
   const { isolated, clock, processes, pending, quarantined } = topology;
-  const state = topology.ready && isolated ? 'cannot reach its Kafka' : describeState(topology);
+  const state = [
+    describeState(topology),
+    ...(effects.get(region)?.includes('no-majority') ? ['no majority'] : []),
+    ...(isolated ? ['cannot reach its Kafka'] : []),
+  ].join(', ');
+  const led = strong && countLedShards(strong, topology.shards);
   const count = (events: number | null): string => (events === null ? 'unknown' : formatCount(events));
   return [
     [state, state !== 'ready'],
-    [shards?.led === undefined ? 'unknown' : `${shards.led} of ${topology.shards}`, false],
+    [led === undefined ? 'unknown' : `${led} of ${topology.shards}`, false],
     [describeProcesses(processes) ?? 'unknown', processes?.some((one) => one.state !== 'running') === true],
     [!clock.isTrusted ? 'wrong' : isReplicating(topology) ? 'agrees' : 'unknown', !clock.isTrusted],
     [count(pending), false],
     [count(quarantined), Boolean(quarantined)],
+    [describeVersions(topology), false],
   ];
+}
+
+/** During an upgrade, a row for each process. */
+function Versions({ topologies }: { readonly topologies: readonly Topology[] }) {
+  if (!hasMixedVersions(topologies)) return null;
+  return (
+    <>
+      <h2>The processes run different versions</h2>
+      <Scrolling name="Versions of the processes">
+        <table>
+          <thead>
+            <tr>
+              {['Process', 'Region', 'Version'].map((name) => (
+                <th key={name}>{name}</th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {topologies.flatMap(({ region, process, version, processes }) =>
+              (processes ?? [{ id: process, version }]).map((one) => (
+                <tr key={one.id}>
+                  <th scope="row">{one.id}</th>
+                  <td>{region}</td>
+                  <td>{one.version ?? 'unknown'}</td>
+                </tr>
+              )),
+            )}
+          </tbody>
+        </table>
+      </Scrolling>
+    </>
+  );
 }
 
 function Addresses({ processes }: { readonly processes: readonly ProcessAddresses[] }) {

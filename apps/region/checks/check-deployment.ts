@@ -108,7 +108,7 @@ function resultsOf(
 function checkEngineConfig(settings: Settings, types: EntityTypes = new Map()): CheckResult {
   const { region, deployment, shards } = settings;
   try {
-    engineConfigOf(settings, types, 'doctor');
+    engineConfigOf(settings, types, { processId: 'doctor', version: '' });
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
     return { name: 'settings', result: 'failed', found: error.message };

@@ -31,9 +31,10 @@ export class ConsensusController {
         region,
         ...describeMembership(membership),
         former: former.map(({ isRetired, ...rest }) => ({ ...rest, retired: isRetired })),
-        shards: shards.map(({ shard, leader, promised, decided }) => ({
+        shards: shards.map(({ shard, leader, isLeaderless, promised, decided }) => ({
           shard,
           leader: leader ?? null,
+          leaderless: isLeaderless,
           promised: formatEpoch(promised),
           decided: formatEpoch(decided),
         })),

@@ -431,7 +431,7 @@ it('rejects a history that is not longer than the retention of mutation ids', as
     engineConfigOf(
       await readSettings({ ...valid, ATOLL_MUTATION_RETENTION_HOURS: `${hours}` }),
       entityTypes,
-      'us-1',
+      { processId: 'us-1', version: '0.0.0' },
     );
   await configWith(7 * 24 - 1);
   await expect(configWith(7 * 24)).rejects.toThrow(/historyDays of note is 7, and must be longer/);

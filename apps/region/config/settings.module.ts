@@ -9,7 +9,7 @@ import type { Settings } from './settings.js';
 /** The services of the program that runs the application. */
 export abstract class ProcessHost {
   abstract readonly log: Log;
-  /** Product version, for OpenAPI. */
+  /** The version of Atoll, for the status and OpenAPI. */
   abstract readonly version: string;
   /** Ends this process and starts another process. The default reason is that the region uses another database. */
   abstract readonly restart: (reason?: string) => void;

@@ -20,9 +20,9 @@ export class DiscoveryController {
 
   @Operation('GetCaller')
   async getCaller(@Valid() { request: { caller } }: Call<'GetCaller'>): Promise<ResultOf<'GetCaller'>> {
-    const { region } = this.identity;
+    const { deployment, region } = this.identity;
     assert(caller !== undefined, 'only authenticated requests get here');
-    return { body: { name: caller.name, role: caller.role, region } };
+    return { body: { name: caller.name, role: caller.role, region, deployment } };
   }
 
   @Operation('DescribeTypes')

@@ -52,10 +52,10 @@ const providers: FactoryProvider[] = [
     provide: ProcessIdentity,
     inject: [StartSettings, EngineConfig, Engine],
     useFactory: (
-      { region }: StartSettings,
+      { deployment, region }: StartSettings,
       { allRegions }: EngineConfig,
       { process }: Engine,
-    ): ProcessIdentity => ({ ...process.identity, region, allRegions }),
+    ): ProcessIdentity => ({ ...process.identity, deployment, region, allRegions }),
   },
 ];
 

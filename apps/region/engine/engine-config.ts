@@ -18,12 +18,13 @@ const timingOfTests = Symbol.for('atoll.timing-of-tests');
 export function engineConfigOf(
   settings: Settings,
   types: EntityTypes,
-  processId: string,
+  { processId, version }: Pick<RegionProcessConfig, 'processId' | 'version'>,
 ): RegionProcessConfig {
   checkHistories(settings, types);
   const allRegions = [settings.region, ...settings.peers.keys()];
   return {
     processId,
+    version,
     address: settings.advertise,
     clientAddress: settings.advertiseHttp,
     types,

@@ -45,7 +45,16 @@ import { engineConfigOf } from './engine-config.js';
       inject: [RegionEventLog, KafkaTransport, GrpcPeers, PeerKeys, RegionTelemetry, ProcessHost],
       useFactory: portsOf,
     },
-    { provide: EngineConfig, inject: [StartSettings, DeclaredTypes, PROCESS_ID], useFactory: engineConfigOf },
+    {
+      provide: EngineConfig,
+      inject: [StartSettings, DeclaredTypes, PROCESS_ID, ProcessHost],
+      useFactory: (
+        settings: StartSettings,
+        types: DeclaredTypes,
+        processId: string,
+        { version }: ProcessHost,
+      ) => engineConfigOf(settings, types, { processId, version }),
+    },
     { provide: Engine, inject: [EnginePorts, EngineConfig], useFactory: buildRegion },
     {
       provide: PeerService,

@@ -53,11 +53,10 @@ export interface MemoryProcess {
 export async function startMemoryProcess(options: MemoryProcessOptions): Promise<MemoryProcess> {
   const { settings, types, host, database, clusters, network, writes } = options;
   const { region, deployment, peerKeys, advertise } = settings;
-  const config = engineConfigOf(
-    settings,
-    types,
-    `${region}-${process.pid}-${randomBytes(4).toString('hex')}`,
-  );
+  const config = engineConfigOf(settings, types, {
+    processId: `${region}-${process.pid}-${randomBytes(4).toString('hex')}`,
+    version: host.version,
+  });
   const clock = new StoppableClock();
   const telemetry = createPrometheusTelemetry(host.log, { hasProcessMetrics: false });
   const transport = new MemoryTransport(clusters, region);

@@ -49,7 +49,7 @@ export class StatusController {
 
   @Operation('GetTopology')
   async getTopology(): Promise<ResultOf<'GetTopology'>> {
-    const { region } = this.identity;
+    const { deployment, region } = this.identity;
     const [status, problem, found, storage] = await Promise.all([
       this.status.read(),
       this.readiness.whyNotReady(),
@@ -73,9 +73,11 @@ export class StatusController {
     const { actor, process, shards, owned, servedShards, isolated, pending, quarantined } = status;
     const { clock, largeEntities, processes = null } = status;
     const own = {
+      deployment,
       region,
       actor,
       process,
+      version: status.version,
       regions: this.identity.allRegions,
       shards,
       owned,

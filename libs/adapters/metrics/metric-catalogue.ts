@@ -170,6 +170,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
 };
 
 export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
+  info: {
+    help: 'Always 1. The labels have the name of the deployment, and the version of Atoll that the process runs',
+    labels: ['deployment', 'version'],
+  },
   ready: {
     help: '1 while `/readyz` succeeds. 0 also while the region checks its database, is stopped, or joins',
     labels: [],

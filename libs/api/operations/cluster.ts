@@ -187,7 +187,11 @@ const voters = z
     shards: z.array(
       z.strictObject({
         shard: z.number().int(),
-        leader: z.string().nullable(),
+        leader: z.string().nullable().meta({ description: 'The last leader that this region knows of' }),
+        leaderless: z.boolean().meta({
+          description:
+            'True while strong requests fail here, because this region is in contact with no leader that reaches a majority',
+        }),
         promised: z
           .string()
           .meta({ description: "Highest epoch promised, as `membership.counter`; '' for none" }),

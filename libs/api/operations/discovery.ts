@@ -7,6 +7,7 @@ const caller = z
     name: z.string().meta({ description: '`local` if the region has no access tokens' }),
     role: z.enum(roles),
     region,
+    deployment: z.string(),
   })
   .meta({ id: 'Caller' });
 

@@ -88,9 +88,11 @@ const quarantined = eventCount('Events of the whole region that wait for an oper
 
 const topology = z
   .strictObject({
+    deployment: z.string(),
     region: z.string(),
     actor: z.string(),
     process: z.string().meta({ description: 'The process that responds' }),
+    version: z.string().meta({ description: 'The version of Atoll that this process runs' }),
     regions: z.array(z.string()),
     shards: z.number().int(),
     owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),
@@ -103,6 +105,10 @@ const topology = z
         z.strictObject({
           id: z.string(),
           address: z.string(),
+          version: z
+            .string()
+            .nullable()
+            .meta({ description: 'The version of Atoll; null if it does not respond' }),
           state: z.enum(['running', 'silent', 'lost']).meta({
             description:
               '`silent`: it renews its leases, and does not respond at its address; `lost`: it has ended without a stop in the last hour, and no process has started since',
@@ -294,7 +300,7 @@ const shards = z
         joined: z.boolean().meta({ description: 'False while a new database fetches what the others have' }),
         leader: z.string().nullable().meta({
           description:
-            'Leader region for strong operations; null if unknown, or if another process owns the shard',
+            'The last known leader for strong operations; null if unknown, or if another process owns the shard',
         }),
         epoch: z.string().meta({ description: "Epoch of that leader; '' for none" }),
         cursors: cursors.meta({ description: 'Per actor' }),

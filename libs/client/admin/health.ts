@@ -116,7 +116,7 @@ export interface HealthProblem {
 }
 
 /** Creates the problem for a region that does not respond. */
-export const noResponseOf = (region: string, cause: string): HealthProblem => ({
+const noResponseOf = (region: string, cause: string): HealthProblem => ({
   text: `${region} does not respond`,
   detail: cause,
   runbook: 'atoll-down',
@@ -144,7 +144,7 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ...processProblemsOf(topology),
     ...topology.problems
       .filter(({ severity }) => severity === 'error')
-      .map((one) => deploymentProblemOf(region, one)),
+      .map((one) => deploymentProblemOf([region], one)),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
     ...(isConnecting(topology) ? [stateOf(`${region} still connects to its Kafka`, 'atoll-isolated')] : []),
     ...forks.map(({ detail }) => stateOf('the regions have forked', 'atoll-fork', detail)),
@@ -187,7 +187,7 @@ export function warningsOf({ region, processes, problems, quarantined }: Topolog
     ...(quarantined ? [stateOf(`${region} has events in quarantine`, 'atoll-events-quarantined')] : []),
     ...problems
       .filter(({ severity }) => severity === 'warning')
-      .map((one) => deploymentProblemOf(region, one)),
+      .map((one) => deploymentProblemOf([region], one)),
   ];
 }
 
@@ -198,15 +198,21 @@ const runbookBySubject: Readonly<Record<string, string>> = {
   'open snapshot': 'atoll-snapshot-open',
 };
 
-/** A problem that a check of the region has reported. */
+/** `us, eu and ap` */
+export function formatList(names: Iterable<string>): string {
+  return new Intl.ListFormat('en-GB').format(names);
+}
+
+/** A problem that a check has found in each of these regions. */
 export function deploymentProblemOf(
-  region: string,
+  regions: readonly string[],
   { subject, problem, remedy }: Topology['problems'][number],
 ): HealthProblem {
   const runbook = subject.startsWith('link from ')
     ? 'atoll-kafka-bypassed'
     : (runbookBySubject[subject] ?? 'atoll-deployment-problem');
-  return stateOf(`${region} reports for ${subject}: ${problem}`, runbook, remedy);
+  const verb = regions.length === 1 ? 'reports' : 'report';
+  return stateOf(`${formatList(regions)} ${verb} for ${subject}: ${problem}`, runbook, remedy);
 }
 
 /** Returns a problem if the region cannot apply the events of this link, because the versions of Atoll are incompatible. */

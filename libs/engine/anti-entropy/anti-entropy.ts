@@ -339,6 +339,7 @@ export class AntiEntropy {
     while (!this.stopping) {
       await missing.changed.wait(clock, timing.gapFetchDelayMillis / 2);
       if (this.stopping) return;
+      this.parts.peerTracker.logLostContacts();
       const isolated = !transport.isConnected();
       const requested = missing.takeRequested();
       for (const shard of requested) this.expedite(shard);

@@ -18,7 +18,7 @@ import type { TypeMover } from './type-mover.js';
 
 export interface ConsensusHandlersParts {
   readonly elections: Elections;
-  readonly leaders: Pick<LeaderTracker, 'leaderOf'>;
+  readonly leaders: Pick<LeaderTracker, 'leaderOf' | 'needsLeader' | 'hasLeaderWithMajority'>;
   readonly memberships: Pick<KnownMemberships, 'membershipShard'>;
   readonly strongCommands: Pick<StrongCommands, 'confirm' | 'serveCommand'>;
   readonly strongReadRpc: Pick<StrongReadRpc, 'serve'>;
@@ -48,7 +48,8 @@ export function consensusHandlers(
       execute(_request, state) {
         const { consensus, decided } = state.strong;
         const leader = leaders.leaderOf(state);
-        return { kind: 'status', promised: consensus.promised, decided: decided.epoch, leader };
+        const isLeaderless = leaders.needsLeader(state) && !leaders.hasLeaderWithMajority(state);
+        return { kind: 'status', promised: consensus.promised, decided: decided.epoch, leader, isLeaderless };
       },
     },
     campaign: {

@@ -14,7 +14,10 @@ export interface ShardStatus {
   readonly promised: Epoch;
   /** The latest epoch whose first entry is known to be committed by a majority. */
   readonly decided: Epoch;
+  /** The last leader that this region knows of. */
   readonly leader: string | undefined;
+  /** Whether the shard needs a leader, and this region is in contact with none that reaches a majority. */
+  readonly isLeaderless: boolean;
 }
 
 export interface LeaderAdminParts {

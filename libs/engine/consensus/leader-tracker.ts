@@ -20,6 +20,7 @@
  * - A new database sends no acks before it has recovered what its region had stored and promised (`votes`).
  */
 import { regionOf } from '@atoll/core/clocks/dot.js';
+import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
   type Position,
@@ -224,6 +225,11 @@ export class LeaderTracker {
     const sinceMillis = this.now - missedHeartbeatsMax * this.context.timing.heartbeatMillis;
     if (state.strong.isLeader(this.ownActor)) return this.hasQuorum(state, tracked, sinceMillis);
     return tracked.leaderRegion === this.leaderOf(state) && tracked.heartbeatAtMillis >= sinceMillis;
+  }
+
+  /** Whether the shard needs a leader: a type is strong, or has been. */
+  needsLeader({ strong }: ShardState): boolean {
+    return hasStrongType(this.context.userTypes) || !strong.isUnused;
   }
 
   /** Whether this region stores everything that was decided at the leader's last heartbeat. */

@@ -33,6 +33,8 @@ export interface GuardedPorts extends RegionPorts {
 export interface RegionProcessConfig {
   /** The id of this process. It is unique among the processes of the region, and new after every start. */
   readonly processId: string;
+  /** The version of Atoll that this process runs, such as `0.1.0`. Only the status and a metric use it. */
+  readonly version: string;
   /** gRPC address for other processes of the region. */
   readonly address: string;
   /** `host:port` at which clients can reach this very process over HTTP. Absent: only through a load balancer. */

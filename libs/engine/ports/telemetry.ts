@@ -75,6 +75,7 @@ export type CounterName =
   | 'escrow_revocations_total';
 
 export type GaugeName =
+  | 'info'
   | 'ready'
   | 'missing_events'
   | 'pending_events'

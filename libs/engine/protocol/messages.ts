@@ -221,7 +221,7 @@ export const requestRows = {
   status: request({
     senders: 'peers',
     fields: { shard },
-    response: { status: { promised: epoch, decided: epoch, leader: orNull(region) } },
+    response: { status: { promised: epoch, decided: epoch, leader: orNull(region), isLeaderless: flag } },
   }),
   /**
    * Asks the leader to pass the shard to another region. `force`: that region campaigns without waiting for the leader.

@@ -53,6 +53,8 @@ export type Fork = { readonly shard: number; readonly dot: Dot } &
 /** The facts that only one process knows: its own state, and that of its shards. */
 export interface ProcessReport {
   readonly process: string;
+  /** The version of Atoll that it runs. */
+  readonly version: string;
   readonly uptimeMillis: number;
   /** The shards whose lease it holds. */
   readonly owned: readonly number[];
@@ -117,6 +119,7 @@ const fork = variants({
 /** The report that a process sends to another process of its region, which answers an operator for all of them. */
 export const processReport: Codec<ProcessReport> = object({
   process: sentence,
+  version: sentence,
   uptimeMillis: count(),
   owned: list(shard, shardsMax),
   problem: nullable(sentence),

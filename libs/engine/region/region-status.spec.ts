@@ -112,3 +112,22 @@ it('logs no error or warning if the other region starts a minute later, and none
   for (const region of ['us', 'eu']) await world.run(world.guarded(region).stop());
   expect([...world.telemetry.values()].flatMap(({ lines }) => lines)).toEqual([]);
 });
+
+it('logs a lost contact once, and its return once', async () => {
+  const world = await started();
+  const log = vi.spyOn(world.telemetry.get('us')!, 'log');
+  const logged = () => log.mock.calls.filter(([, message]) => message.startsWith('contact with'));
+  for (const round of [1, 2]) {
+    world.links.isolate('us', ['eu']);
+    await world.clock.advance(60_000);
+    expect(logged().slice(2 * round - 2)).toMatchObject([
+      ['warn', expect.stringContaining('lost'), { other: 'eu' }],
+    ]);
+    world.links.heal('us', 'eu');
+    world.links.heal('eu', 'us');
+    await world.clock.advance(10_000);
+    expect(logged().slice(2 * round - 1)).toMatchObject([
+      ['info', expect.stringContaining('restored'), { other: 'eu' }],
+    ]);
+  }
+});

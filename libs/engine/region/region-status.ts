@@ -28,13 +28,15 @@ export interface LocalStatus extends ProcessReport {
 export interface ProcessStatus extends Pick<ProcessReport, 'owned' | 'problem'> {
   readonly id: string;
   readonly address: string;
+  /** The version of Atoll; `null` if the process does not respond. */
+  readonly version: string | null;
   /** `silent`: it renews its leases, and does not respond. `lost`: it has ended without a stop, and none has started since. */
   readonly state: 'running' | 'silent' | 'lost';
 }
 
 /**
- * The combined status of all processes. Only `process`, `uptimeMillis`, `owned` and `problem` describe the process that
- * reads it.
+ * The combined status of all processes. Only `process`, `version`, `uptimeMillis`, `owned` and `problem`
+ * describe the process that reads it.
  */
 export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined'> {
   /** Shards whose owner has responded. Unless these are all, the counts of events are `null`. */
@@ -111,11 +113,15 @@ function describeProcess(
   reports: readonly ProcessReport[],
 ): readonly ProcessStatus[] {
   const report = reports.find(({ process }) => process === id);
-  if (report) return [{ id, address, state: 'running', owned: report.owned, problem: report.problem }];
-  if (answer instanceof Error) return [{ id, address, state: 'silent', owned: [], problem: answer.message }];
+  if (report) {
+    const { version, owned, problem } = report;
+    return [{ id, address, version, state: 'running', owned, problem }];
+  }
+  if (answer instanceof Error)
+    return [{ id, address, version: null, state: 'silent', owned: [], problem: answer.message }];
   if (reports.some(({ uptimeMillis }) => uptimeMillis < ageMillis)) return [];
   const problem = `it has renewed no lease for ${Math.round(ageMillis / 1_000)} s`;
-  return [{ id, address, state: 'lost', owned: [], problem }];
+  return [{ id, address, version: null, state: 'lost', owned: [], problem }];
 }
 
 function combineLinks(region: string, links: readonly LinkStatus[], total: Total): LinkStatus {

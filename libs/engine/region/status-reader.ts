@@ -1,5 +1,4 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
-import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { OutboxRelay } from '../outbox/outbox-relay.js';
 import type { Admission } from '../writes/admission.js';
@@ -46,7 +45,7 @@ export interface StatusReaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cursors: RegionCursors;
   readonly admission: Pick<Admission, 'inProgress'>;
-  readonly leaders: Pick<LeaderTracker, 'activeLeaderOf' | 'leaderOf'>;
+  readonly leaders: Pick<LeaderTracker, 'hasLeaderWithMajority' | 'needsLeader' | 'leaderOf'>;
   readonly owners: Pick<ShardOwners, 'isDatabaseFailing' | 'peerProcesses'>;
   readonly indexBuilder: Pick<IndexBuilder, 'status'>;
   readonly operations: OperationsReader;
@@ -118,7 +117,7 @@ export class StatusReader {
 
   /** Builds the report of this process from memory, without I/O. */
   report(): ProcessReport {
-    const { clock, peers, processId, telemetry } = this.context;
+    const { clock, peers, processId, telemetry, version } = this.context;
     const { ownedShards, lifecycle, commitHealth, clockGuard, forks } = this.parts;
     const nowMillis = clock.monotonicMillis();
     const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
@@ -127,6 +126,7 @@ export class StatusReader {
     const largeEntities = this.parts.largeEntities.refresh();
     return {
       process: processId,
+      version,
       uptimeMillis: Math.round(nowMillis - this.startedMillis),
       owned: states.filter(({ leaseUntilMillis }) => leaseUntilMillis > nowMillis).map(({ shard }) => shard),
       problem: (lifecycle.rejection ?? commitHealth.problem)?.message ?? null,
@@ -251,9 +251,10 @@ export class StatusReader {
 
   /** Sets the gauges of this process. An unknown value is NaN, so that a sum over the processes is unknown too. */
   private setGauges({ owned, isolated, pending, quarantined, links }: ProcessReport): void {
-    const { telemetry } = this.context;
+    const { identity, telemetry, version } = this.context;
     const { ownedShards, workQueue, admission } = this.parts;
     const { requests, bytes, commands } = admission.inProgress;
+    telemetry.gauge('info', 1, { deployment: identity.deployment, version });
     telemetry.gauge('requests_in_flight', requests);
     telemetry.gauge('request_bytes_in_flight', bytes);
     telemetry.gauge('commands_in_flight', commands);
@@ -287,8 +288,8 @@ export class StatusReader {
     for (const shard of owned) {
       const state = ownedShards.stateOf(shard);
       // A shard without strong types needs no leader, and must not count under `none`.
-      if (!state || (!hasStrongType(this.context.userTypes) && state.strong.isUnused)) continue;
-      const leader = leaders.activeLeaderOf(state) ?? 'none';
+      if (!state || !leaders.needsLeader(state)) continue;
+      const leader = (leaders.hasLeaderWithMajority(state) ? leaders.leaderOf(state) : undefined) ?? 'none';
       counts.set(leader, (counts.get(leader) ?? 0) + 1);
     }
     for (const [leader, count] of counts) telemetry.gauge('strong_shards', count, { leader });

@@ -68,6 +68,8 @@ interface Peer {
 export class PeerTracker {
   private readonly peers = new Map<string, Peer>();
   private readonly stability = new Map<number, StabilityTracker>();
+  /** The regions whose silence has been logged, until their next heartbeat. */
+  private readonly loggedAsLost = new Set<string>();
   private readonly startedMillis: number;
 
   constructor(
@@ -81,6 +83,13 @@ export class PeerTracker {
   received(heartbeat: Pick<Heartbeat, 'region' | 'actor' | 'renewals'>): void {
     this.noteActor(heartbeat);
     const peer = this.peer(heartbeat.region);
+    if (this.loggedAsLost.delete(heartbeat.region)) {
+      const details = {
+        other: heartbeat.region,
+        silentMillis: Math.round(this.silentMillis(heartbeat.region)),
+      };
+      this.context.telemetry.log('info', 'contact with a region is restored', details);
+    }
     peer.receivedAtMillis = this.context.clock.monotonicMillis();
     const { renewals } = heartbeat;
     // The heartbeats of a region's processes arrive in any order, so keep the highest count of each database.
@@ -89,6 +98,19 @@ export class PeerTracker {
     if (!renewals || !isLater) return;
     peer.renewals = renewals;
     peer.renewedAtMillis = peer.receivedAtMillis;
+  }
+
+  /** Logs each region that has become silent, once. Call it periodically. */
+  logLostContacts(): void {
+    const { peers, telemetry } = this.context;
+    for (const region of peers.regions) {
+      // A region that has never sent a heartbeat may start later.
+      const silentMillis = this.lastHeartbeatMillisAgo(region) ?? 0;
+      if (silentMillis < silenceMillisMax || this.loggedAsLost.has(region)) continue;
+      this.loggedAsLost.add(region);
+      const details = { other: region, failure: peers.failureOf?.(region) };
+      telemetry.log('warn', 'contact with a region is lost: it sends no heartbeats', details);
+    }
   }
 
   /**

@@ -263,6 +263,7 @@ export class MemoryWorld {
     });
     const config: RegionProcessConfig = {
       processId: `${region}-${place}`,
+      version: '0.0.0',
       address,
       types,
       allRegions: this.network.regions,

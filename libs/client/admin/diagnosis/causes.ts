@@ -1,0 +1,174 @@
+/**
+ * One failure shows in many reports. If the Kafka of eu dies, eu cannot read it, us and ap cannot publish to it, and the
+ * events of both arrive by fetch. This file names each such failure once, and leaves out its symptoms.
+ */
+import {
+  deploymentProblemOf,
+  incompatibilitiesOf,
+  formatList,
+  problemsOf,
+  unexplainedFailure,
+  warningsOf,
+  type HealthProblem,
+} from '../health.js';
+import type { Topology } from '../operations.js';
+import {
+  hasNoDatabase,
+  type FailedRegion,
+  type RegionReports,
+  type RunningRegion,
+  type SilentLink,
+} from './region-reports.js';
+
+type DeploymentProblem = Topology['problems'][number];
+
+/** The causes with these runbooks come first, in this order. */
+const runbooksByUrgency = [
+  'atoll-fork',
+  'unfinished-operation',
+  'atoll-down',
+  'atoll-not-ready',
+  'network-partition',
+  'atoll-slow-commits',
+  'atoll-isolated',
+];
+
+/** The failures, the most urgent first, and the problems that need an operator although everything works. */
+export function findCauses(reports: RegionReports): {
+  readonly causes: readonly HealthProblem[];
+  readonly warnings: readonly HealthProblem[];
+} {
+  const { running } = reports;
+  const remaining = running.map((one) => withoutSymptoms(one, reports));
+  const causes = [
+    ...lostRegions(reports.lost),
+    ...reports.failed.filter((one) => !reports.lost.includes(one)).map(unknownRegion),
+    ...running.filter(hasNoDatabase).map(lostDatabase),
+    ...partition(reports),
+    ...reports.working.filter(({ topology }) => topology.isolated).map(lostKafka),
+    ...remaining.flatMap((topology) => problemsOf({ ...topology, problems: [] }, [])),
+    ...sharedProblems(remaining, 'error'),
+    ...running.flatMap(({ links }) => links.flatMap(incompatibilitiesOf)),
+  ];
+  const warnings = [
+    ...remaining.flatMap((topology) => warningsOf({ ...topology, problems: [] })),
+    ...sharedProblems(remaining, 'warning'),
+  ];
+  // Several regions report the same operation.
+  const distinct = [...new Map(causes.map((one) => [`${one.text}\n${one.runbook}`, one])).values()];
+  return { causes: distinct.toSorted((a, b) => urgencyOf(a) - urgencyOf(b)), warnings };
+}
+
+function urgencyOf({ runbook }: HealthProblem): number {
+  const index = runbooksByUrgency.indexOf(runbook);
+  return index === -1 ? runbooksByUrgency.length : index;
+}
+
+/** The status of a region, without the facts that a cause of this file explains. */
+function withoutSymptoms(here: RunningRegion, reports: RegionReports): Topology {
+  const { region, topology } = here;
+  const hasKafkaCause = (name: string): boolean =>
+    reports.working.some((one) => one.region === name && one.topology.isolated);
+  const isLost = (name: string): boolean =>
+    reports.lost.some((one) => one.region === name) || reports.removed.includes(name);
+  const isCutOff = (name: string): boolean => reports.partitionedFrom(region).includes(name);
+  const isSymptom = ({ subject }: DeploymentProblem): boolean => {
+    const [, part, other = ''] = /^(Kafka of|link from|region) (.*)$/.exec(subject) ?? [];
+    if (part === 'Kafka of') return hasKafkaCause(other) || isLost(other) || isCutOff(other);
+    if (part === 'link from') return hasKafkaCause(region) || reports.down.has(other) || isCutOff(other);
+    // A check that finds a wrong certificate names the cause of a partition, and stays.
+    if (part === 'region') return isLost(other);
+    if (subject === 'outbox') return hasKafkaCause(region);
+    return hasNoDatabase(here) && ['Postgres', 'background jobs', 'slow commits'].includes(subject);
+  };
+  const problems = topology.problems.filter((problem) => !isSymptom(problem));
+  if (!hasNoDatabase(here))
+    return { ...topology, problems, isolated: topology.isolated && !hasKafkaCause(region) };
+  return { ...topology, problems, isolated: false, problem: null, servedShards: topology.shards };
+}
+
+/** The problems that checks have found. One that several regions report in the same words is listed once. */
+function sharedProblems(
+  topologies: readonly Topology[],
+  severity: DeploymentProblem['severity'],
+): readonly HealthProblem[] {
+  const found = topologies.flatMap(({ region, problems }) =>
+    problems.filter((one) => one.severity === severity).map((problem) => ({ region, problem })),
+  );
+  const groups = Map.groupBy(found, ({ problem }) => `${problem.subject}\n${problem.problem}`);
+  return [...groups.values()].flatMap((group) =>
+    group.slice(0, 1).map(({ problem }) =>
+      deploymentProblemOf(
+        group.map(({ region }) => region),
+        problem,
+      ),
+    ),
+  );
+}
+
+function lostRegions(lost: readonly FailedRegion[]): readonly HealthProblem[] {
+  if (lost.length === 0) return [];
+  const text = `${formatList(lost.map(({ region }) => region))} ${lost.length === 1 ? 'does' : 'do'} not respond`;
+  const detail = [...new Set(lost.map(({ error }) => error))].join('\n');
+  return [{ text, detail, runbook: 'atoll-down', isContact: true }];
+}
+
+function unknownRegion({ region, state, error }: FailedRegion): HealthProblem {
+  if (state === 'rejected')
+    return {
+      text: `${region} rejects the request`,
+      detail: error,
+      runbook: 'atoll-deployment-problem',
+      isContact: false,
+    };
+  const text = `${region} does not respond at its address, but other regions receive its heartbeats`;
+  return { text, detail: error, runbook: 'atoll-down', isContact: true };
+}
+
+function lostDatabase({ region, topology: { problem } }: RunningRegion): HealthProblem {
+  const text = `the database of ${region} does not respond`;
+  // The region's own sentence begins with the same words.
+  const detail = problem?.replace(/^the database of this region does not [^:]*: /, '');
+  return { text, ...(detail !== undefined && { detail }), runbook: 'atoll-not-ready', isContact: false };
+}
+
+function lostKafka({ region, topology }: RunningRegion): HealthProblem {
+  const own = topology.problems.filter(({ subject }) => subject === `Kafka of ${region}`);
+  const text = `${region} cannot reach its Kafka`;
+  const detail = own.map(({ problem, remedy }) => `${problem}: ${remedy}`).join('\n');
+  return { text, ...(detail !== '' && { detail }), runbook: 'atoll-isolated', isContact: false };
+}
+
+/** All silent links as one cause, except those for which a check has found the reason. */
+function partition(reports: RegionReports): readonly HealthProblem[] {
+  const isExplained = (region: string, other: string): boolean =>
+    reports.running.some(
+      (one) =>
+        one.region === region &&
+        one.topology.problems.some(
+          ({ subject, severity }) => subject === `region ${other}` && severity === 'error',
+        ),
+    );
+  const links = reports.silentLinks.filter(
+    ({ from, to }) => !isExplained(to.region, from) && !isExplained(from, to.region),
+  );
+  if (links.length === 0) return [];
+  const failing = links.find(({ to, link }) => unexplainedFailure(to.topology, link) !== null);
+  const detail = failing && `${failing.to.region} cannot call ${failing.link.failure}`;
+  const text = describeLinks(links).join('; ');
+  return [{ text, ...(detail !== undefined && { detail }), runbook: 'network-partition', isContact: true }];
+}
+
+/** A clause for the region with the most silent links, and then those for the remaining links. */
+function describeLinks(links: readonly SilentLink[]): readonly string[] {
+  const endsOf = ({ from, to }: SilentLink): readonly string[] => [to.region, from];
+  const linksOf = (region: string) => links.filter((link) => endsOf(link).includes(region));
+  const [worst] = links.flatMap(endsOf).toSorted((a, b) => linksOf(b).length - linksOf(a).length);
+  if (worst === undefined) return [];
+  const senders = linksOf(worst).flatMap(({ from }) => (from === worst ? [] : from));
+  const receivers = linksOf(worst).flatMap(({ from, to }) => (from === worst ? to.region : []));
+  let clause = `${worst} has no contact with ${formatList(new Set([...senders, ...receivers]))}`;
+  if (receivers.length === 0) clause = `${worst} receives no heartbeats from ${formatList(senders)}`;
+  if (senders.length === 0) clause = `the heartbeats of ${worst} do not reach ${formatList(receivers)}`;
+  return [clause, ...describeLinks(links.filter((link) => !endsOf(link).includes(worst)))];
+}

@@ -1,0 +1,84 @@
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { tourSchema } from '@atoll/demo/programs.js';
+import { repositoryRoot } from '../../paths.js';
+import { sharedStack } from '../shared-stack.js';
+import { openFaultHarness, type FaultHarness } from './fault-harness.js';
+
+const regions = ['us', 'eu', 'ap'];
+const patience = { timeout: 90_000, interval: 1_000 };
+const testMillisMax = 240_000;
+let suite: FaultHarness;
+
+beforeAll(async () => {
+  suite = await openFaultHarness(sharedStack(), { regions, schema: tourSchema });
+});
+afterAll(() => suite?.close());
+
+/** The first line of `atoll status`, and its causes. */
+function readStatus(): Promise<readonly string[]> {
+  const endpoints = regions.map((region) => `${region}=${suite.url(region)}`);
+  const args = [join(repositoryRoot, 'bin', 'atoll.js'), 'status', '--endpoint', ...endpoints];
+  return new Promise((resolve) =>
+    execFile(process.execPath, args, (_error, out) =>
+      resolve(out.split('\n').filter((line, index) => index === 0 || /^(Cause|Also|warning): /.test(line))),
+    ),
+  );
+}
+
+async function expectStatus(headline: string, ...causes: readonly RegExp[]): Promise<void> {
+  const expected = [headline, ...causes.map((cause) => expect.stringMatching(cause) as unknown)];
+  await vi.waitFor(async () => expect(await readStatus()).toEqual(expected), patience);
+}
+
+it(
+  'gives the effect and one cause for a dead Postgres',
+  async () => {
+    await expectStatus('All regions are healthy.');
+    await suite.kill('eu', 'postgres');
+    await expectStatus(
+      'All requests to eu fail.',
+      /^Cause: the database of eu does not respond: .*ECONNREFUSED/,
+    );
+    await suite.start('eu', 'postgres');
+  },
+  testMillisMax,
+);
+
+it(
+  'gives the effect and one cause for a dead Kafka, after each region has noticed it',
+  async () => {
+    await expectStatus('All regions are healthy.');
+    await suite.kill('eu', 'kafka');
+    for (const client of suite.clients)
+      await vi.waitFor(async () => {
+        await client.change(
+          { type: 'post', id: 'status' },
+          { operations: [{ field: 'likes', op: 'increment', by: 1 }] },
+        );
+        const { problems } = await client.request('GET /v1/admin/topology', {});
+        expect(problems).toContainEqual(expect.objectContaining({ subject: 'Kafka of eu' }));
+      }, patience);
+    await expectStatus(
+      'No request is known to fail. In eu, changes arrive late, and public topics get no events.',
+      /^Cause: eu cannot reach its Kafka: no broker responds/,
+    );
+    await suite.start('eu', 'kafka');
+  },
+  testMillisMax,
+);
+
+it(
+  'gives the effect and one cause for a lost majority',
+  async () => {
+    await expectStatus('All regions are healthy.');
+    await suite.kill('eu');
+    await suite.kill('ap');
+    await expectStatus(
+      'Strong writes and reads fail in us, which has no majority. All requests to eu and ap fail.',
+      /^Cause: eu and ap do not respond/,
+    );
+  },
+  testMillisMax,
+);
