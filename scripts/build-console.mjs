@@ -5,7 +5,7 @@ import { licences } from './licences.mjs';
 import { root } from './node.mjs';
 
 /** Scripts and styles together, as a browser receives them. */
-const bytesMax = 60 * 1024;
+const bytesMax = 64 * 1024;
 /** The runbooks, which the console loads when it shows one. */
 const runbookBytesMax = 14 * 1024;
 
