@@ -319,6 +319,7 @@ export class MemoryApiServers {
     const database =
       this.databases.get(region) ??
       new MemoryDatabase({
+        deployment: this.overrides.deployment ?? 'default',
         region,
         actor: `${region}~1`,
         shards,

@@ -741,6 +741,23 @@ describe('Regions', () => {
     expect(timeouts).toBe(0);
   });
 
+  it('names the deployment', async () => {
+    await page.goto(`${(await serveDeployed()).url}/entities`);
+    await page
+      .getByRole('banner')
+      .getByText(/^Deployment \S+$/)
+      .waitFor();
+    await expect.poll(() => page.title()).toMatch(/^Entities – \S+ – Atoll$/);
+  });
+
+  it('shows no old status of a region whose request hangs', async () => {
+    await page.goto(`${server.url}/regions`);
+    await page.getByRole('row', { name: /^ap ready/ }).waitFor();
+    await page.route('**/api/regions/ap/**', () => undefined);
+    await page.getByRole('row', { name: /^ap no answer for/ }).waitFor();
+    await page.getByRole('heading', { name: 'No answer yet from ap' }).waitFor();
+  });
+
   it('names a region whose load balancer answers with an error page', async () => {
     const loadBalancer = await serveOther((_request, response) =>
       response.writeHead(503).end('<h1>No server</h1>'),

@@ -119,8 +119,8 @@ describe('atoll status', () => {
       async () => {
         const { code, out } = await atoll(['status']);
         expect(code).toBe(3);
-        expect(out).toMatch(/^us +ready, partitioned from eu /m);
-        expect(out).toMatch(/^eu +ready, partitioned from us /m);
+        expect(out).toMatch(/^us +ready, partitioned from eu, no majority /m);
+        expect(out).toMatch(/^eu +ready, partitioned from us, no majority /m);
         expect(out).toMatch(/^us +eu +(9|\d\d) +(9|\d\d) /m);
         // Elections create a few events in both regions.
         expect(out).toMatch(/^eu +us +[0-8] +[0-8] /m);
@@ -130,6 +130,7 @@ describe('atoll status', () => {
   }, 60_000);
 
   it('shows all regions while the database of one does not respond, and ends with 3', async () => {
+    await vi.waitFor(async () => expect((await atoll(['status'])).code).toBe(0), apiServerStartMillisMax);
     const unavailable = new OperatingError('unavailable', 'the database of this region does not respond');
     const voters = failOperation('eu', 'GetVoters', unavailable);
     const { code, out } = await atoll(['status']);
@@ -715,7 +716,7 @@ it('atoll status names a stopped stream, and what to do about it', async () => {
   await vi.waitFor(
     async () =>
       expect((await atoll(['status'])).out).toMatch(
-        /us stores nothing more of this stream, from eu~\S+ on: eu has signed two different events/,
+        /us stores nothing more from eu~\S+ on: eu has signed two different events/,
       ),
     { timeout: 10_000 },
   );

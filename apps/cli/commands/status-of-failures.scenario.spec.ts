@@ -127,7 +127,7 @@ it('says that a slow leader slows the strong writes of the other regions', async
   const slow = { subject: 'slow commits', severity: 'error', problem: 'slow', remedy: 'hand over' } as const;
   servers.at('us').telemetry.report('test', [slow]);
   await beginsWith(
-    'No request is known to fail. Writes are slow in us. Strong writes are slow in eu and ap.',
+    'Writes are slow in us, and can time out. Strong writes are slow in eu and ap, and can time out.',
   );
 });
 

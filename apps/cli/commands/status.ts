@@ -148,10 +148,11 @@ function regionRow(answer: RegionStatus): readonly string[] {
   const state = [
     describeState(topology),
     ...(strong === undefined && topology.state === 'serving' ? ['its database does not respond'] : []),
-    ...(effects.includes('no-majority') ? ['no majority'] : []),
     ...(isolated ? ['cannot reach its Kafka'] : []),
     ...(isConnecting(topology) ? ['still connects to its Kafka'] : []),
     ...(partitionedFrom.length > 0 ? [`partitioned from ${partitionedFrom.join(', ')}`] : []),
+    ...(effects.includes('no-majority') ? ['no majority'] : []),
+    ...(effects.includes('slow-writes') ? ['slow commits'] : []),
     ...(clock.isTrusted ? [] : [`rejects writes: its clock is ${describeOffset(clock.disagreements)}`]),
   ].join(', ');
   const counts = [pending ?? unknown, quarantined ?? unknown].map(String);

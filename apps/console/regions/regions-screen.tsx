@@ -143,15 +143,14 @@ function summarise({ diagnosis, unknown }: RegionsView): {
   readonly lead: string;
 } {
   const { headline, furtherEffects, causes, reports } = diagnosis.value;
-  const title = headline.replace(/\.$/, '');
-  if (causes.length > 0) return { headline: title, lead: furtherEffects };
+  if (causes.length > 0) return { headline, lead: furtherEffects };
   if (unknown.value.length > 0)
     return { headline: `No answer yet from ${formatList(unknown.value)}`, lead: '' };
   const lead =
     reports.removed.length > 0
       ? `An operator has removed ${formatList(reports.removed)}. The others are in contact with each other.`
       : 'Each region answers, and is in contact with all others.';
-  return { headline: title, lead };
+  return { headline: headline.replace(/\.$/, ''), lead };
 }
 
 /** Rows are where changes arrive, columns where they come from. */
@@ -333,6 +332,7 @@ function cellsOf(view: RegionsView, region: string): readonly Cell[] {
   const state = [
     describeState(topology),
     ...(effects.get(region)?.includes('no-majority') ? ['no majority'] : []),
+    ...(effects.get(region)?.includes('slow-writes') ? ['slow commits'] : []),
     ...(isolated ? ['cannot reach its Kafka'] : []),
   ].join(', ');
   const led = strong && countLedShards(strong, topology.shards);

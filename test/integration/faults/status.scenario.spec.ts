@@ -38,7 +38,7 @@ it(
     await expectStatus('All regions are healthy.');
     await suite.kill('eu', 'postgres');
     await expectStatus(
-      'All requests to eu fail.',
+      'Nearly all requests to eu fail.',
       /^Cause: the database of eu does not respond: .*ECONNREFUSED/,
     );
     await suite.start('eu', 'postgres');

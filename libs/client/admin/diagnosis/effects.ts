@@ -20,14 +20,16 @@ const wordings = {
       `Strong writes and reads fail in ${regions}, which ${count === 1 ? 'has' : 'have'} no majority.`,
   ),
   'requests-fail': failure((regions) => `All requests to ${regions} fail.`),
+  // Without its database, a process still forwards strong writes to a leader in another region.
+  'most-requests-fail': failure((regions) => `Nearly all requests to ${regions} fail.`),
   'writes-fail': failure((regions) => `Writes fail in ${regions}.`),
   'strong-requests-fail': failure((regions) => `Strong writes and reads fail in ${regions}.`),
   'some-strong-requests-fail': failure((regions) => `Some strong writes and reads fail in ${regions}.`),
   'some-requests-fail': failure((regions) => `Some requests to ${regions} fail.`),
+  'slow-writes': failure((regions) => `Writes are slow in ${regions}, and can time out.`),
+  'slow-strong-writes': failure((regions) => `Strong writes are slow in ${regions}, and can time out.`),
   unknown: failure((regions) => `It is unknown whether requests to ${regions} succeed.`),
   'different-values': degradation((regions) => `Reads in ${regions} can return wrong values.`),
-  'slow-writes': degradation((regions) => `Writes are slow in ${regions}.`),
-  'slow-strong-writes': degradation((regions) => `Strong writes are slow in ${regions}.`),
   'stale-reads': degradation((regions) => `Reads can be stale in ${regions}.`),
   'no-kafka': degradation(
     (regions) => `In ${regions}, changes arrive late, and public topics get no events.`,
@@ -67,8 +69,8 @@ export function describeEffects(
 
 function effectsIn(here: RunningRegion, reports: RegionReports): readonly Effect[] {
   const { topology } = here;
-  if (hasNoDatabase(here) || topology.state !== 'serving' || topology.servedShards === 0)
-    return ['requests-fail'];
+  if (topology.state !== 'serving') return ['requests-fail'];
+  if (hasNoDatabase(here) || topology.servedShards === 0) return ['most-requests-fail'];
   const hasForked =
     topology.forks.length > 0 || topology.stoppedStreams.some(({ reason }) => reason === 'fork');
   const others = here.links.filter(({ removed }) => !removed);
