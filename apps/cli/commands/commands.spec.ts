@@ -603,7 +603,7 @@ describe('atoll region', () => {
     // On a busy machine there may be several elections: every epoch of this membership counts.
     await vi.waitFor(async () => {
       const { out } = await atoll(['status']);
-      expect(out).toMatch(/^us +2: eu \(witness\), us +4 of 4 +(?:2\.\d+ × \d(?:, )?)+ *$/m);
+      expect(out).toMatch(/^us +2: eu \(witness\), us +4 of 4 +0 +(?:2\.\d+ × \d(?:, )?)+ *$/m);
     }, apiServerStartMillisMax);
     const same = await atoll(['region', 'add', 'eu', '--voter', '--witness', '--apply']);
     expect(same.out).toMatch(/nothing to change\n$/);
@@ -615,7 +615,7 @@ describe('atoll region', () => {
       const { out } = await atoll(['status']);
       for (const region of ['us', 'eu'])
         expect(out).toMatch(
-          new RegExp(`^${region} +3: eu, us +\\d of 4 +(?:3\\.\\d+ × \\d(?:, )?)+ *$`, 'm'),
+          new RegExp(`^${region} +3: eu, us +\\d of 4 +0 +(?:3\\.\\d+ × \\d(?:, )?)+ *$`, 'm'),
         );
     }, apiServerStartMillisMax);
     apiServers.cut();
