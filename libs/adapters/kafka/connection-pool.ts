@@ -1,6 +1,7 @@
 export interface PooledConnection {
   /** Connects and logs in, within its own time limits. */
   open(): Promise<unknown>;
+  /** If false, the pool closes the connection instead of lending it. */
   isOpen(): boolean;
   close(): Promise<void>;
 }

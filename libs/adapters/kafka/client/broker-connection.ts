@@ -11,6 +11,7 @@ import {
 } from '@platformatic/kafka';
 import { hasNames, loginOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import type { PooledConnection } from '../connection-pool.js';
+import { Login } from '../login.js';
 import { limits } from '../settings.js';
 
 export const mechanisms = {
@@ -25,6 +26,7 @@ const sessionMillisMax = 2n ** 31n - 1n;
 
 /** One connection to one broker. Each step of its login has a short time limit, and the whole login has a long one. */
 export class BrokerConnection implements PooledConnection {
+  readonly login: Login;
   private readonly client: Base;
 
   constructor(
@@ -32,6 +34,7 @@ export class BrokerConnection implements PooledConnection {
     cluster: Cluster,
     private readonly broker: Broker,
   ) {
+    this.login = new Login(cluster);
     const { tls, sasl } = loginOptionsOf({ ...cluster, ...cluster.renewed?.() }, saslOf);
     this.client = new Base({
       clientId,
@@ -75,7 +78,7 @@ export class BrokerConnection implements PooledConnection {
   }
 
   isOpen(): boolean {
-    return this.client.connections.isActive();
+    return this.client.connections.isActive() && !this.login.needsReplacement;
   }
 
   close(): Promise<void> {

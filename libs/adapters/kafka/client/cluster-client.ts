@@ -270,6 +270,7 @@ export class ClusterClient {
       try {
         return await api.async(name === 'Fetch' ? withRawBatches(connection) : connection, ...request);
       } catch (error) {
+        pooled.login.noteFailure(error);
         if (error instanceof ResponseError) return error.response as Requests[Name][1];
         throw error;
       }

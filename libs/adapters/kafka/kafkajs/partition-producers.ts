@@ -1,6 +1,7 @@
 import kafkajs, { type Producer } from 'kafkajs';
 import type { Cluster } from '../cluster.js';
 import { asBuffer, headerOf, type SentRecord } from '../driver.js';
+import { Login } from '../login.js';
 import { limits, type KafkaSettings } from '../settings.js';
 import { withTimeout } from '../../system/with-timeout.js';
 import { createClient } from './kafkajs-client.js';
@@ -10,6 +11,7 @@ const producersMax = 16;
 
 interface Connection {
   readonly producer: Promise<Producer>;
+  readonly login: Login;
   readonly close: () => void;
 }
 
@@ -47,7 +49,8 @@ export class PartitionProducers {
       // kafkajs drops the records of a partition that is not in its metadata, and reports no error.
       if (results.length === 0) throw new Error(`partition ${partition} of ${topic} is not known`);
     } catch (error) {
-      if (!isRejectionByLeader(error)) connection.close();
+      connection.login.noteFailure(error);
+      if (!isRejectionByLeader(error) || connection.login.needsReplacement) connection.close();
       throw error;
     }
   }
@@ -66,15 +69,16 @@ export class PartitionProducers {
       allowAutoTopicCreation: false,
       metadataMaxAge: Infinity, // a refresh fails while any partition of the topic has no leader
     });
-    const login = withTimeout(limits.loginMillisMax, `the login at ${leader}`, producer.connect());
+    const connecting = withTimeout(limits.loginMillisMax, `the login at ${leader}`, producer.connect());
     const connection: Connection = {
-      producer: login.then(() => producer),
+      producer: connecting.then(() => producer),
+      login: new Login(this.cluster),
       close: () => {
         if (this.connections.get(key) === connection) this.connections.delete(key);
         destroy();
       },
     };
-    login.catch(connection.close);
+    connecting.catch(connection.close);
     this.connections.set(key, connection);
     return connection;
   }

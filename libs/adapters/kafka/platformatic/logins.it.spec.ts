@@ -1,14 +1,18 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { kafkaPrefixOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { TransportUnavailable } from '@atoll/engine/ports/transport.js';
 import { Receiver } from '@atoll/test/contracts/transport-harness.js';
 import {
   certificate,
+  login as limited,
   oauthLogin,
   startSecuredBroker,
   type SecuredBroker,
 } from '@atoll/test/integration/kafka/secured-broker.js';
 import { checkKafka } from '../checks/check-kafka.js';
+import type { ClusterSasl } from '../cluster.js';
+import { messageOf } from '../error-message.js';
 import { KafkaTransport } from '../kafka-transport.js';
 import { limits, type KafkaSettings } from '../settings.js';
 
@@ -108,6 +112,39 @@ it('a request without a response delays no other sender', async () => {
   expect(await stalled).toBeInstanceOf(TransportUnavailable);
   await publish(0);
 });
+
+it.each([
+  ['platformatic', 'no permission', []],
+  ['platformatic', 'no permission to write', ['CREATE', 'READ']],
+  ['kafkajs', 'no permission', []],
+  ['kafkajs', 'no permission to write', ['CREATE', 'READ']],
+] as const)(
+  '%s keeps the login of an account with %s until the settings have another account',
+  async (name, _missing, operations) => {
+    let account: ClusterSasl = { ...sasl, username: limited.username };
+    await broker.setPassword(limited.username, sasl.password);
+    const { settings, transport, publish, logins } = connectForTest(0, {
+      driver: name,
+      security: () => ({ tls: { ca: certificate.cert }, sasl: account }),
+    });
+    if (operations.length > 0) await broker.allow('TOPIC', kafkaPrefixOf(settings.deployment), operations);
+    const eventually = (check: () => Promise<unknown>) =>
+      vi.waitFor(check, { timeout: 20_000, interval: 250 });
+    const expectDenial = async () => expect(await publish().catch(messageOf)).toMatch(/authoriz/i);
+    if (operations.length > 0) await eventually(() => transport.lastOwnOffsets('us'));
+    await eventually(expectDenial);
+    const before = logins();
+    for (let count = 0; count < 10; count += 1) await expectDenial();
+    expect(logins()).toBe(before);
+
+    account = sasl;
+    await eventually(() => publish());
+    // Not earlier: a concurrent request makes the pool open a further connection.
+    const receiver = new Receiver();
+    transport.subscribe(receiver).add('us', 0, 1);
+    await expect.poll(() => receiver.records).toHaveLength(1);
+  },
+);
 
 it('a token of 90 days overflows no timer', async () => {
   const warn = vi.spyOn(process, 'emitWarning');
