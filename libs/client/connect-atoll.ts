@@ -19,7 +19,8 @@ export interface AtollOptions {
   /**
    * Access token, if the regions require one. For a token that expires, give a function, such as
    * `() => readFile(path, 'utf8')`. The client caches its result. When a region rejects the token, the client calls the
-   * function again, and retries the request once.
+   * function again, and retries the request once. After `permission_denied`, it calls the function for later requests, at most
+   * every 5 seconds.
    */
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**

@@ -1,6 +1,6 @@
 import type { FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
-import { isBadGateway, NoResponse } from './errors.js';
+import { isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
 import {
@@ -14,7 +14,7 @@ import { createRegionCalls, type RegionCalls } from './region-calls.js';
 import { readByOwner } from './routing/read-by-owner.js';
 import { StrongTypes } from './routing/strong-types.js';
 import { ShardRouter } from './routing/shard-router.js';
-import type { TokenSource } from './http/token-source.js';
+import { renewToken, type TokenSource } from './http/token-source.js';
 
 /** One address of one region, over HTTP: a process, or a load balancer before several. Every method throws RequestRejected or NoResponse. */
 export interface RegionClient extends RegionCalls {
@@ -108,6 +108,11 @@ export function createRegionClient({
         ),
     });
 
+  const fail = (error: unknown): never => {
+    if (error instanceof RequestRejected && error.code === 'permission_denied') renewToken(token);
+    throw error;
+  };
+
   let progress = 0;
   const send = async (to: QueuedConnection, one: ApiCall, onProgress?: () => void): Promise<HttpResponse> => {
     const { maxWaitMillis = regionWaitMillisDefault } = one;
@@ -122,7 +127,7 @@ export function createRegionClient({
       },
     });
     router?.noteResponse(response);
-    if (response.status >= 400) throw errorOf(response, to.name);
+    if (response.status >= 400) fail(errorOf(response, to.name));
     return response;
   };
   const call = (one: ApiCall): Promise<HttpResponse> => {
@@ -150,7 +155,7 @@ export function createRegionClient({
       readMany: readByOwner(router, calls.readMany),
       groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),
     }),
-    changes: (query = {}, { signal } = {}) => openFeed(connection, query, { signal }),
+    changes: (query = {}, { signal } = {}) => openFeed(connection, query, { signal }).catch(fail),
     text: async (path) => (await call({ method: 'GET', path, headers: {} })).text,
     async isReady(withinMillis = timeoutMillis) {
       const health = {

@@ -9,6 +9,12 @@ type TokenFunction = Exclude<TokenSource, string>;
 /** All calls wait for the function, so one that hangs must not block them for ever. */
 const tokenMillisMax = 5_000;
 
+/** An application can cause many denials, and the function may call an issuer. */
+const renewalMillisMin = 5_000;
+
+/** The time of the last call of `renewToken` that has asked the function. */
+const renewals = new WeakMap<TokenFunction, number>();
+
 /** All connections with the same function share its result. */
 const tokens = new WeakMap<TokenFunction, Promise<string>>();
 
@@ -27,6 +33,23 @@ export async function sendWithToken(
   if (response.statusCode !== 401) return response;
   response.resume();
   return send(await cachedToken(source, token));
+}
+
+/**
+ * Call it after `permission_denied`. The token is valid, so it would stay in use although the function has one with more
+ * permissions by now. Calls do not wait for the function, and keep the old token if it fails.
+ */
+export function renewToken(source: TokenSource | undefined): void {
+  if (typeof source !== 'function') return;
+  const now = performance.now();
+  if (now - (renewals.get(source) ?? -Infinity) < renewalMillisMin) return;
+  renewals.set(source, now);
+  const denied = tokens.get(source);
+  const asked = ask(source);
+  asked.then(
+    () => tokens.get(source) === denied && tokens.set(source, asked),
+    () => undefined,
+  );
 }
 
 /** All requests that were rejected with the same token cause one call of the function. */

@@ -4,7 +4,7 @@ import { request, type IncomingMessage } from 'node:http';
 import { SignJWT, UnsecuredJWT, type JWTPayload } from 'jose';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connectAtoll, newMutationId, type AtollOptions } from '@atoll/client';
-import { createRegionClient } from '@atoll/client/admin';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { BearerTokens } from '@atoll/region/access/bearer-tokens.js';
 import { waitingRequestsMax } from '@atoll/region/access/jwt-verifier.js';
 import { parseKeySet, type Issuer, type JwtEntry } from '@atoll/region/config/access-settings.js';
@@ -239,6 +239,32 @@ describe('a region with only entries for JWTs', () => {
     const wrong = vi.fn(() => 'wrong');
     await expect(connect(wrong).barrier()).rejects.toMatchObject({ code: 'unauthenticated' });
     expect([token.mock.calls.length, wrong.mock.calls.length]).toEqual([2, 2]);
+  });
+
+  it.each<[string, (region: RegionClient) => Promise<unknown>]>([
+    ['a read', (region) => region.read({ type: 'cart', id: '1' })],
+    ['a feed', async (region) => (await region.changes({ type: 'cart' })).stop()],
+  ])('serves %s when the function returns a token with the missing permission', async (_case, call) => {
+    const token = vi.fn(() => sign());
+    const region = createRegionClient({ region: 'us', url: base, token });
+    onTestFinished(() => region.close());
+    const now = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+    for (let count = 0; count < 5; count += 1)
+      await expect(call(region)).rejects.toMatchObject({ code: 'permission_denied' });
+    token.mockImplementation(() => sign({ ...staff, sub: 'ada' }));
+    now.mockReturnValue(performance.now() + 6_000);
+    await vi.waitFor(() => call(region), 10_000);
+    // For the first call, for the first denial, and after the pause.
+    expect(token).toHaveBeenCalledTimes(3);
+  });
+
+  it('serves permitted calls after a denied one, while the function for the token hangs', async () => {
+    const token = vi.fn(() => new Promise<string>(() => undefined)).mockResolvedValueOnce(await sign());
+    const region = createRegionClient({ region: 'us', url: base, token });
+    onTestFinished(() => region.close());
+    await expect(region.read({ type: 'cart', id: '1' })).rejects.toMatchObject({ code: 'permission_denied' });
+    await region.read({ type: 'record', id: 'permitted' });
+    expect(token).toHaveBeenCalledTimes(2);
   });
 });
 
