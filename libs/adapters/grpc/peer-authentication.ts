@@ -116,6 +116,8 @@ export function signCall(
 export interface AuthenticatedCall {
   readonly caller: string;
   readonly key: CallKey;
+  /** False if all secrets that the caller has proved were removed since. */
+  isValid(): boolean;
 }
 
 /**
@@ -158,14 +160,23 @@ export class CallAuthenticator {
     if (caller === undefined || challenge === undefined || nonce === undefined || proofs === undefined)
       return 'unproven';
     if (!this.isCurrent(challenge)) return 'expired';
-    const { regions, processes } = this.secrets();
     const given = proofs.split('.', secretsMax).map((proof) => Buffer.from(proof, 'base64url'));
-    for (const secret of caller === this.region ? processes : (regions.get(caller) ?? [])) {
-      const { proof, pad } = derive(secret, { caller, callee: this.region, path, challenge, nonce });
-      const found = given.find((one) => isEqual(one.subarray(0, macBytes), proof));
-      if (found) return { caller, key: new CallKey(xor(found.subarray(macBytes), pad)) };
-    }
-    return 'unproven';
+    const call = { caller, callee: this.region, path, challenge, nonce };
+    let checked = this.secretsOf(caller);
+    const key = provenKey(checked, call, given);
+    if (key === undefined) return 'unproven';
+    const isValid = (): boolean => {
+      const present = this.secretsOf(caller);
+      if (present !== checked && provenKey(present, call, given) === undefined) return false;
+      checked = present;
+      return true;
+    };
+    return { caller, key: new CallKey(key), isValid };
+  }
+
+  private secretsOf(caller: string): readonly Uint8Array[] {
+    const { regions, processes } = this.secrets();
+    return caller === this.region ? processes : (regions.get(caller) ?? []);
   }
 
   /** The next hour counts too: the clock of another process may be a little ahead. */
@@ -184,6 +195,20 @@ export class CallAuthenticator {
       createHmac('sha256', secret).update(`atoll challenge\n${hour}`).digest('base64url'),
     );
   }
+}
+
+/** The key of the call, if one of the given proofs is made with one of the secrets. */
+function provenKey(
+  secrets: readonly Uint8Array[],
+  call: CallDescription,
+  given: readonly Uint8Array[],
+): Uint8Array | undefined {
+  for (const secret of secrets) {
+    const { proof, pad } = derive(secret, call);
+    const found = given.find((one) => isEqual(one.subarray(0, macBytes), proof));
+    if (found) return xor(found.subarray(macBytes), pad);
+  }
+  return undefined;
 }
 
 function currentHour(): number {

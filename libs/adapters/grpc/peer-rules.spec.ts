@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Metadata } from '@grpc/grpc-js';
 import { grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { requestReceiveMillisMax } from '@atoll/api/limits.js';
@@ -134,6 +134,39 @@ describe('the peer service', () => {
       const calls = Array.from({ length: 20 }, () => eu.fetch('us', range));
       await expect(Promise.all(calls).finally(() => eu.close())).resolves.toHaveLength(calls.length);
     }
+  });
+
+  it('ends the streams that a key has opened when that key is removed', async () => {
+    const [oldKey, newKey] = [secrets.regions.get('eu')![0]!, Buffer.alloc(32, 99)];
+    onTestFinished(() => void secrets.regions.set('eu', [oldKey]));
+    const openWith = (known: readonly Uint8Array[]) => {
+      const [metadata, path] = [new Metadata(), pathOf('StreamHeartbeats')];
+      const key = signCall(
+        known,
+        { caller: 'eu', callee: 'us', path, challenge: callsToUs.challenge() },
+        metadata,
+      );
+      const { stream, status } = raw.open(path, metadata.getMap() as Record<string, string>);
+      let index = 0;
+      const send = (number: number): void => {
+        const payload = Buffer.of(number);
+        const message = key.sign(index++, peerMethods()['StreamHeartbeats']!.requestSerialize({ payload }));
+        stream.write(Buffer.concat([messageStart(message.length, 0), message]));
+      };
+      return { send, status };
+    };
+    const received = (number: number) => vi.waitUntil(() => heartbeats.includes(number), 20_000);
+    secrets.regions.set('eu', [oldKey, newKey]);
+    const [stolen, rotated] = [openWith([oldKey]), openWith([oldKey, newKey])];
+    stolen.send(11);
+    rotated.send(12);
+    await Promise.all([received(11), received(12)]);
+    secrets.regions.set('eu', [newKey]);
+    stolen.send(13);
+    rotated.send(14);
+    await received(14);
+    expect(heartbeats).not.toContain(13);
+    expect(await stolen.status).toBe(grpcStatusNumbers.UNAUTHENTICATED);
   });
 
   it('limits the incomplete messages of a region, and serves the others', async () => {

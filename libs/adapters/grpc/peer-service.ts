@@ -147,7 +147,7 @@ function stream<Message>(
 ) {
   const { responseSerialize } = methodOf(method);
   return (call: ServerDuplexStream<Buffer, Buffer>): void => {
-    const { caller, key } = authenticatedCall(call.metadata);
+    const { caller, key, isValid } = authenticatedCall(call.metadata);
     const pulse = setInterval(() => call.writableLength === 0 && call.write(Buffer.alloc(0)), pulseMillis);
     let hasEnded = false;
     const end = (error: Partial<ServiceError> | null): void => {
@@ -169,6 +169,9 @@ function stream<Message>(
     let index = 0;
     call.on('data', (signed: Buffer) => {
       if (hasEnded) return;
+      // The end of `Forward` would fail the commands in progress. Its age has a limit instead.
+      if (method !== 'Forward' && !isValid())
+        return end({ code: status.UNAUTHENTICATED, details: 'the key that opened the stream was removed' });
       const read = readMessage<Message>(method, key.verify(index++, signed));
       if ('code' in read) return end(read);
       try {
