@@ -145,7 +145,7 @@ function rejectionOf(
     case status.PERMISSION_DENIED:
       return {
         problem: `does not accept the certificate of ${caller}`,
-        remedy: `add the CA of ${caller} to the file ca in ATOLL_TLS of ${region}, and let load balancers pass TLS through`,
+        remedy: `renew it if it has expired, add the CA of ${caller} to the file ca in ATOLL_TLS of ${region}, and let load balancers pass TLS through`,
       };
     case status.UNIMPLEMENTED:
       return {

@@ -68,6 +68,10 @@ export const pulseSilenceMillisMax = keepaliveMillis + keepaliveAnswerMillis;
  */
 const clientAnswerMillis = 20_000;
 
+/** A connection whose certificate is rejected is replaced after this time. It doubles with each further one. */
+export const rejectedMillisFirst = 250;
+export const rejectedMillisMax = 4000;
+
 /** A connection without calls is closed after this time. The client opens another connection with its next call. */
 const connectionIdleMillisMax = 300_000;
 
@@ -146,5 +150,7 @@ export const nonceKey = 'atoll-nonce';
 export const errorCodeKey = 'atoll-error-code';
 /** Metadata key with the MAC of that code and of the message. */
 export const errorMacKey = 'atoll-error-mac';
+/** Details of the status for a call whose connection has no valid certificate. The name that it needs follows. */
+export const noCertificate = 'the caller has no valid certificate for';
 /** Details of the status for a message whose MAC is wrong. */
 export const notSigned = 'the caller did not sign this message';

@@ -16,11 +16,14 @@ import {
   errorCodeKey,
   errorMacKey,
   fetchChannelOptions,
+  noCertificate,
   peerChannelOptions,
   peerMethods,
   peerServiceDefinition,
   pulseSilenceMillisMax,
   processChannelOptions,
+  rejectedMillisFirst,
+  rejectedMillisMax,
 } from './peer-definition.js';
 import { channelSecurityOf, type TlsCertificates } from './tls-certificates.js';
 
@@ -92,8 +95,13 @@ export class PeerEndpoint {
   private handshakeTimer: NodeJS.Timeout | undefined;
   /** Spare clients since the last connection. */
   private spareCount = 0;
+  /** From this time on, a call replaces `client`. Absent while its certificate is not rejected. */
+  private replaceAtMillis: number | undefined;
+  /** Clients that were replaced for that reason since the last accepted call. */
+  private rejectedCount = 0;
   /** Calls share one request for it. */
   private challenge: Promise<string> | undefined;
+  private isClosed = false;
 
   constructor(options: EndpointOptions) {
     this.address = options.address;
@@ -131,6 +139,7 @@ export class PeerEndpoint {
   }
 
   close(): void {
+    this.isClosed = true;
     this.stopSpares();
     this.client.close();
   }
@@ -148,6 +157,7 @@ export class PeerEndpoint {
       const signed = await this.unary(path, key.sign(0, message), metadata, { deadline });
       const response = key.verify('response', signed);
       if (response === undefined) throw new Error(`the response is not from region ${this.options.callee}`);
+      this.noteAccepted();
       return asBuffer(response);
     } catch (error) {
       if (!isServiceError(error)) throw error;
@@ -166,8 +176,8 @@ export class PeerEndpoint {
     const { path, responseDeserialize } = methodOf(method);
     const challenge = this.currentChallenge();
     const { key, metadata } = await this.sign(path, challenge, Date.now() + challengeMillisMax);
-    this.limitHandshake();
-    const stream = this.client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
+    const client = this.clientForCall();
+    const stream = client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
     let cause: string | undefined;
     const cancel = (reason: string): void => {
       cause ??= reason;
@@ -179,6 +189,7 @@ export class PeerEndpoint {
     stream.on('data', (signed: Buffer) => {
       if (cause !== undefined) return;
       silence.refresh();
+      this.noteAccepted();
       if (!onResponse) return;
       const bytes = signed.length === 0 ? signed : key.verify(`response ${index++}`, signed);
       if (bytes === undefined) cancel(`the response is not from region ${this.options.callee}`);
@@ -187,6 +198,7 @@ export class PeerEndpoint {
     stream.on('error', () => undefined);
     stream.once('status', (ended: StatusObject) => {
       clearTimeout(silence);
+      this.noteFailure(client, ended);
       if (ended.code === status.UNAUTHENTICATED) this.forget(challenge);
       onEnd(cause ?? ended);
     });
@@ -211,6 +223,35 @@ export class PeerEndpoint {
     const { callee, secrets, use } = this.options;
     const { processes, regions } = secrets();
     return use === 'process' ? processes : (regions.get(callee) ?? []);
+  }
+
+  private clientForCall(): Client {
+    if (!this.isClosed && performance.now() >= (this.replaceAtMillis ?? Infinity)) {
+      this.stopSpares();
+      this.client.close(); // its calls in progress continue
+      this.client = createClient(this.options);
+      this.replaceAtMillis = undefined;
+      this.rejectedCount += 1;
+    }
+    this.limitHandshake();
+    return this.client;
+  }
+
+  /**
+   * A server completes the handshake with any certificate, because clients need none, and then rejects each call of that
+   * connection. So a repaired certificate or CA takes effect only with a new connection. The repair can be on either side,
+   * which leaves only trying again.
+   */
+  private noteFailure(client: Client, { code, details }: StatusObject): void {
+    if (client !== this.client || code !== status.PERMISSION_DENIED || !details.startsWith(noCertificate))
+      return;
+    const pauseMillis = Math.min(rejectedMillisFirst * 2 ** this.rejectedCount, rejectedMillisMax);
+    this.replaceAtMillis ??= performance.now() + pauseMillis;
+  }
+
+  private noteAccepted(): void {
+    this.replaceAtMillis = undefined;
+    this.rejectedCount = 0;
   }
 
   /**
@@ -292,8 +333,7 @@ export class PeerEndpoint {
   }
 
   private unary(path: string, message: Buffer, metadata: Metadata, options: CallOptions): Promise<Buffer> {
-    this.limitHandshake();
-    const { client } = this;
+    const client = this.clientForCall();
     return new Promise((resolve, reject) => {
       client.makeUnaryRequest<Buffer, Buffer>(
         path,
@@ -303,9 +343,10 @@ export class PeerEndpoint {
         metadata,
         options,
         (error: ServiceError | null, response) => {
-          if (!error) resolve(response as Buffer);
+          if (!error) return resolve(response as Buffer);
+          this.noteFailure(client, error);
           // The call has waited for the connection of a stuck client, so it was not sent.
-          else if (client !== this.client && error.details === notStarted)
+          if (client !== this.client && error.details === notStarted)
             resolve(this.unary(path, message, metadata, options));
           else reject(error);
         },

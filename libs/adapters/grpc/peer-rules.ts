@@ -3,7 +3,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { plainStatus, type CallTicket, type ServiceRules } from './call-guard.js';
 import type { AuthenticatedCall, CallAuthenticator } from './peer-authentication.js';
-import { peerMessageBytesMax, peerMethods } from './peer-definition.js';
+import { noCertificate, peerMessageBytesMax, peerMethods } from './peer-definition.js';
 import type { Method, StreamMethod } from './peer-endpoint.js';
 import { publicRules } from './public-rules.js';
 import { certificateNameOf, isCertificateOf, type TlsCertificates } from './tls-certificates.js';
@@ -66,7 +66,7 @@ export function peerRules(options: PeerRulesOptions): ServiceRules {
         throw new OperatingError('permission_denied', reason);
       };
       if (certificates !== undefined && !isCertificateOf(caller, headers.certificate()))
-        reject(`the caller has no valid certificate for ${certificateNameOf(caller)}`);
+        reject(`${noCertificate} ${certificateNameOf(caller)}`);
       const allowed = allowedRegions[method];
       if (allowed !== 'all' && allowed !== (caller === region ? 'own' : 'others'))
         reject(`region ${caller} may not make this call`);

@@ -1,9 +1,12 @@
-import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
+import { Door } from '@atoll/test/api/door.js';
 import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator } from './peer-authentication.js';
+import { rejectedMillisMax } from './peer-definition.js';
 import { TlsCertificates, type CertificateFiles } from './tls-certificates.js';
 
 const secrets = {
@@ -138,5 +141,138 @@ describe('peers over TLS', () => {
     }
     expect(received).toHaveLength(calls.length);
     await expect(request(connect('eu', eu, address))).rejects.toThrow();
+  });
+});
+
+describe('a connection whose certificate is rejected', () => {
+  const range = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
+
+  /** eu calls us through a proxy that counts the connections. Only the test moves the clock of the backoff. */
+  async function startBoth(ofEu: CertificateFiles, ofUs = us!) {
+    const [client, server] = [new TlsCertificates(ofEu), new TlsCertificates(ofUs)];
+    const seen = { connections: 0, rejections: 0, notifications: 0, requests: 0 };
+    const slow = Promise.withResolvers<Uint8Array>();
+    const handlers: PeerHandlers = {
+      fetch: () => Promise.resolve({ events: [], proof: Uint8Array.of(1) }),
+      forward: (payload) => Promise.resolve(payload),
+      notify: () => void (seen.notifications += 1),
+      async request(_caller, payload) {
+        seen.requests += 1;
+        const text = Buffer.from(payload).toString();
+        if (text === 'forbidden') throw new OperatingError('permission_denied', 'not for this region');
+        return text === 'slow' ? slow.promise : payload;
+      },
+    };
+    const started = await startPeerServer('127.0.0.1:0', {
+      region: 'us',
+      certificates: server,
+      calls: new CallAuthenticator('us', () => secrets),
+      handlers,
+      onRejected: () => void (seen.rejections += 1),
+    });
+    closers.push(() => started.close());
+    const door = new Door(Number(started.address.split(':')[1]));
+    door.onConnection = () => void (seen.connections += 1);
+    await door.open();
+    onTestFinished(() => door.close());
+    const endpoints = new Map([['us', [new URL(door.url).host]]]);
+    const peers = new GrpcPeers({ region: 'eu', secrets: () => secrets, certificates: client, endpoints });
+    closers.push(() => peers.close());
+    vi.useFakeTimers({ toFake: ['performance'] });
+    onTestFinished(() => void vi.useRealTimers());
+    return { client, server, peers, seen, slow, door };
+  }
+
+  const expired = () => authority.issue('eu', -1);
+
+  it.each<[string, () => Promise<CertificateFiles | undefined>]>([
+    ['has expired', expired],
+    ['has the name of another region', async () => ap],
+    ['is of another CA', async () => ({ ...(await otherAuthority.issue('eu')), ca: authority.cert })],
+  ])('is replaced when the caller gets a valid one in place of one that %s', async (_case, issue) => {
+    const { client, peers } = await startBoth((await issue())!);
+    await expect(request(peers)).rejects.toThrow(/no valid certificate/);
+    await expect(peers.fetch('us', range)).rejects.toThrow(/no valid certificate/);
+    client.replace(eu!);
+    vi.advanceTimersByTime(rejectedMillisMax);
+    await request(peers);
+    await peers.fetch('us', range);
+  });
+
+  it('is replaced when the called region gets the CA of the caller', async () => {
+    const { server, peers } = await startBoth({ ...(await otherAuthority.issue('eu')), ca: authority.cert });
+    await expect(request(peers)).rejects.toThrow(/no valid certificate/);
+    server.replace({ ...us!, ca: `${authority.cert}\n${otherAuthority.cert}` });
+    vi.advanceTimersByTime(rejectedMillisMax);
+    await request(peers);
+  });
+
+  it('is replaced if it carries only streams', async () => {
+    const { client, peers, seen } = await startBoth(await expired());
+    const notifyUntil = (condition: () => boolean) =>
+      vi.waitUntil(() => (peers.notify('us', Uint8Array.of(1), 'heartbeats'), condition()), callMillisMax);
+    await notifyUntil(() => seen.rejections > 0);
+    client.replace(eu!);
+    await notifyUntil(() => seen.notifications > 0);
+  });
+
+  it('is replaced after pauses that double, and not after the repair', async () => {
+    const { client, peers, seen } = await startBoth(await expired());
+    const callForSeconds = async (seconds: number): Promise<number> => {
+      const before = seen.connections;
+      for (let step = 0; step < 4 * seconds; step += 1) {
+        await Promise.allSettled([request(peers), request(peers)]);
+        vi.advanceTimersByTime(250);
+      }
+      return seen.connections - before;
+    };
+    // At 0, 0.25, 0.75, 1.75, 3.75, 7.75 and 11.75 s.
+    expect(await callForSeconds(12)).toBe(7);
+    client.replace(eu!);
+    expect(await callForSeconds(12)).toBe(1);
+    expect(seen.requests).toBeGreaterThan(0);
+  });
+
+  it('is kept if it has reconnected by itself, and works', async () => {
+    const { client, peers, seen, door } = await startBoth(await expired());
+    await expect(request(peers)).rejects.toThrow(/no valid certificate/);
+    client.replace(eu!);
+    door.breakConnections();
+    await request(peers);
+    vi.advanceTimersByTime(rejectedMillisMax);
+    await request(peers);
+    expect(seen.connections).toBe(2);
+  });
+
+  it('is not confused with one on which a handler denies a permission', async () => {
+    const { peers, seen, slow } = await startBoth(eu!);
+    const inFlight = request(peers, 'slow');
+    for (let round = 0; round < 3; round += 1) {
+      await expect(request(peers, 'forbidden')).rejects.toThrow(/PERMISSION_DENIED not for this region/);
+      vi.advanceTimersByTime(rejectedMillisMax);
+    }
+    slow.resolve(Uint8Array.of(7));
+    expect(await inFlight).toEqual(Uint8Array.of(7));
+    expect(seen.connections).toBe(1);
+  });
+
+  it('by the caller is opened again when the called region gets a valid one, or the caller its CA', async () => {
+    const { client, server, peers } = await startBoth(eu!, await authority.issue('us', -1));
+    const eventually = (check: () => Promise<unknown>) => vi.waitFor(check, callMillisMax);
+    await expect(request(peers)).rejects.toThrow(/certificate has expired/);
+    server.replace({ ...(await otherAuthority.issue('us')), ca: authority.cert });
+    await eventually(() => expect(request(peers)).rejects.toThrow(/unable to verify|self-signed/));
+    client.replace({ ...eu!, ca: `${authority.cert}\n${otherAuthority.cert}` });
+    await eventually(() => request(peers));
+  });
+
+  it('by a process of the same region is replaced', async () => {
+    const { address } = await startUs(new TlsCertificates(us!));
+    const certificates = new TlsCertificates(await authority.issue('us', -1));
+    const peers = new GrpcPeers({ region: 'us', secrets: () => secrets, certificates, endpoints: new Map() });
+    closers.push(() => peers.close());
+    await expect(peers.forward(address, Uint8Array.of(1))).rejects.toThrow(/no valid certificate/);
+    certificates.replace(us!);
+    await vi.waitFor(() => peers.forward(address, Uint8Array.of(1)), callMillisMax);
   });
 });
