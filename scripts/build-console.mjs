@@ -7,7 +7,7 @@ import { root } from './node.mjs';
 /** Scripts and styles together, as a browser receives them. */
 const bytesMax = 64 * 1024;
 /** The runbooks, which the console loads when it shows one. */
-const runbookBytesMax = 14 * 1024;
+const runbookBytesMax = 20 * 1024;
 
 /** Bundles the compiled screens of the console to where the `atoll` CLI serves them. */
 export async function buildConsole() {

@@ -10,7 +10,7 @@ import { stackPrograms } from '../libs/devstack/programs/stack-programs.js';
 import { root } from './node.mjs';
 
 /** `npm test` needs none of them. */
-const onlyForSomeTests = ['go', 'python', 'prometheus', 'promtool', 'nginx', 'chromium', 'helm'];
+const onlyForSomeTests = ['go', 'python', 'prometheus', 'promtool', 'nginx', 'chromium', 'helm', 'strace'];
 
 const isExternal = (server) =>
   Object.keys(process.env).some((name) => name.startsWith(`ATOLL_DEV_${server}_`));

@@ -130,12 +130,19 @@ groups:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
-        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|background jobs|open snapshot|link from .+"}) > 0
+        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|background jobs|open snapshot|slow commits|link from .+"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to fix'
           runbook: docs/operating/runbooks/atoll-deployment-problem.md
+      - alert: AtollSlowCommits
+        expr: max by (job) (atoll_deployment_problems{subject="slow commits"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Writes are slow in {{ $labels.job }}, and strong writes in all regions while it leads: its Postgres commits slowly'
+          runbook: docs/operating/runbooks/atoll-slow-commits.md
       - alert: AtollJobFailing
         expr: max by (job) (atoll_deployment_problems{subject="background jobs"}) > 0
         for: 10m

@@ -174,6 +174,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_deployment_problems{${labels},subject="background jobs",severity="warning"}`]: gauge,
       [`atoll_open_snapshot_seconds{${labels},kind="session",pid="7",role="backup",application="pg_dump"}`]:
         isHealthy ? '60x60' : '60+60x60',
+      [`atoll_deployment_problems{${labels},subject="slow commits",severity="error"}`]: gauge,
       [bypassed]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_outbox_age_millis{${labels}}`]: isHealthy ? '0x60' : '0+60000x60',

@@ -33,6 +33,7 @@ scrape_configs:
 | Replication and publishing are not blocked | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollOutboxBacklog\`, \`AtollRecordsRejected\` |
 | The regions have the same data, verified regularly | \`AtollRegionsDiffer\`, \`AtollNotVerified\`, \`AtollFork\` |
 | Servers, certificates and addresses are correct | \`AtollDeploymentProblem\` |
+| A small commit in Postgres takes less than 250 ms | \`AtollSlowCommits\` |
 | Background jobs succeed | \`AtollJobFailing\` |
 | No snapshot of Postgres stays open for 5 minutes | \`AtollSnapshotOpen\` |
 | Old events are compacted | \`AtollLogHeld\` |

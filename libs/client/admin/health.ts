@@ -196,6 +196,7 @@ const runbookBySubject: Readonly<Record<string, string>> = {
   escrow: 'planned-switch-over',
   'background jobs': 'atoll-job-failing',
   'open snapshot': 'atoll-snapshot-open',
+  'slow commits': 'atoll-slow-commits',
 };
 
 /** `us, eu and ap` */

@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'wine'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'strace' | 'wine'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -202,6 +202,13 @@ export const programs = {
     commands: ['lsof'],
     places: ['/usr/sbin'],
     packages: { debian: 'lsof' },
+  },
+  strace: {
+    title: 'strace',
+    usedFor: 'slows the disk of a Postgres in a test',
+    commands: ['strace'],
+    places: [],
+    packages: { debian: 'strace' },
   },
   wine: {
     title: 'Wine',

@@ -27,7 +27,7 @@ export type Consensus = ReturnType<typeof buildConsensus>;
 export function buildConsensus(
   context: RegionContext,
   {
-    owned: { clockGuard, commitHealth, owners, ownedShards, workQueue },
+    owned: { clockGuard, commitHealth, commitSpeed, owners, ownedShards, workQueue },
     memory: { entities },
     replication: { peerTracker },
     antiEntropy: { antiEntropy, cursors },
@@ -72,6 +72,7 @@ export function buildConsensus(
     leaders,
     elections,
     clockGuard,
+    commitSpeed,
   });
   const typeMover = new TypeMover(context, { ownedShards, workQueue, leaders, elections, requests });
   const strongCommands = new StrongCommands(context, {

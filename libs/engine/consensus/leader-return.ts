@@ -7,6 +7,7 @@ import type { Elections } from './elections.js';
 import type { KnownMemberships } from './known-memberships.js';
 import type { LeaderTracker } from './leader-tracker.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
+import type { CommitSpeed } from '../executor/commit-speed.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface LeaderReturnParts {
@@ -15,6 +16,7 @@ export interface LeaderReturnParts {
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf' | 'hasCaughtUp'>;
   readonly elections: Pick<Elections, 'handOver'>;
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
+  readonly commitSpeed: Pick<CommitSpeed, 'isSlow'>;
 }
 
 /**
@@ -80,9 +82,10 @@ export class LeaderReturn {
     );
   }
 
-  /** Whether this process accepts writes and can send events. */
+  /** Whether this process accepts writes, commits them quickly, and can send events. */
   private isHealthy(): boolean {
-    return this.parts.clockGuard.reading().isTrusted && this.context.transport.isConnected();
+    const { clockGuard, commitSpeed } = this.parts;
+    return clockGuard.reading().isTrusted && !commitSpeed.isSlow && this.context.transport.isConnected();
   }
 
   private async takeBack(state: ShardState): Promise<void> {

@@ -7,6 +7,7 @@ import { MutationHorizon } from '../shard/known-mutations.js';
 import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
+import { CommitSpeed } from './commit-speed.js';
 import { Executor, type Checkpoints, type CommitProofs } from './executor.js';
 import { OwnedShards } from './owned-shards.js';
 import { Ownership, type DatabaseChange } from './ownership.js';
@@ -24,6 +25,7 @@ export function buildShardWorkParts(context: RegionContext) {
     owners: new ShardOwners(),
     horizon: new MutationHorizon(),
     commitHealth,
+    commitSpeed: new CommitSpeed(context),
     ownedShards: new OwnedShards(),
     workQueue,
     clockGuard: new ClockGuard(context),
@@ -34,7 +36,7 @@ export function buildShardWorkParts(context: RegionContext) {
 export function buildExecutor(
   context: RegionContext,
   {
-    owned: { clockGuard, commitHealth, horizon, owners, ownedShards, workQueue },
+    owned: { clockGuard, commitHealth, commitSpeed, horizon, owners, ownedShards, workQueue },
     memory: { cache, largeEntities, bufferedEvents },
     checkpoints,
     storedProofs,
@@ -85,6 +87,7 @@ export function buildExecutor(
     ownedShards,
     owners,
     horizon,
+    commitSpeed,
     listener,
     onMoved,
     onDatabaseChange,

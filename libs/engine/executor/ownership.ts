@@ -20,6 +20,7 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import type { LogFault } from '../entity-log/read-failures.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ProcessRow, ShardOwner } from '../ports/stores/ownership-store.js';
+import type { CommitSpeed } from './commit-speed.js';
 import { planOwnership } from './plan-ownership.js';
 import { generationSize, KnownMutations, type MutationHorizon } from '../shard/known-mutations.js';
 import type { OwnedShards } from './owned-shards.js';
@@ -47,6 +48,7 @@ export interface OwnershipParts {
   readonly entityLog: Pick<EntityLog, 'records'>;
   readonly owners: ShardOwners;
   readonly horizon: MutationHorizon;
+  readonly commitSpeed: Pick<CommitSpeed, 'measure' | 'reset'>;
   readonly listener: ShardListener;
   /** This process has released shards or taken some over. The others would notice that only with their next renewal. */
   readonly onMoved: () => void;
@@ -104,6 +106,7 @@ export class Ownership {
     this.stopping = true;
     this.parts.owners.refresh();
     await this.running;
+    this.parts.commitSpeed.reset();
   }
 
   /**
@@ -131,7 +134,7 @@ export class Ownership {
   private async updateLeases(): Promise<void> {
     try {
       // The database counts the rounds of all processes, so a count that goes back reveals a restore.
-      const counted = await this.context.log.ownership.countRenewal();
+      const counted = await this.parts.commitSpeed.measure(() => this.context.log.ownership.countRenewal());
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
       this.parts.owners.isServerChecked = counted.isServerChecked;
@@ -204,10 +207,8 @@ export class Ownership {
       return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch, state }] : [];
     });
     const leaseUntilMillis = this.leaseEndMillis();
-    const lost = await this.context.log.ownership.renew(
-      this.process,
-      claimed,
-      this.context.timing.leaseMillis,
+    const lost = await this.parts.commitSpeed.measure(() =>
+      this.context.log.ownership.renew(this.process, claimed, this.context.timing.leaseMillis),
     );
     for (const { shard, ownerEpoch, state } of claimed) {
       // The executor raises the owner epoch after a commit without a response. A renewal with the former epoch then

@@ -13,6 +13,9 @@ export interface DeploymentProblem {
   readonly remedy: string;
 }
 
+/** The subject of the problem that the database commits slowly. */
+export const slowCommitsSubject = 'slow commits';
+
 type Log = (
   level: 'info' | 'warn' | 'error',
   message: string,
@@ -43,9 +46,10 @@ export class DeploymentProblems {
 
 /** Each problem once, although several processes have found it. */
 export function distinctProblems(problems: readonly DeploymentProblem[]): readonly DeploymentProblem[] {
-  return [
-    ...new Map(problems.map((problem) => [`${problem.subject}\n${problem.problem}`, problem])).values(),
-  ];
+  // Each process measures its own time for the same database.
+  const keyOf = ({ subject, problem }: DeploymentProblem): string =>
+    subject === slowCommitsSubject ? subject : `${subject}\n${problem}`;
+  return [...new Map(problems.map((problem) => [keyOf(problem), problem])).values()];
 }
 
 function without(
