@@ -63,6 +63,7 @@ ipv6: false
 podMonitor:
   enabled: false
   labels: {}
+  # With a longer one, some alerts begin and end late.
   interval: 15s
 
 # The pods spread over the values of these labels of nodes, where they can.

@@ -1,28 +1,54 @@
 # Recording and alert rules for the service levels of Atoll, which docs/reference/metrics.md explains.
 # Each region must be a scrape job of its own: the label `job` names the region.
 # The annotation `runbook` names the document of this repository that says what to do.
+#
+# A rate over 5 minutes stays high for 5 minutes after a failure, so alone it would fire late and end late. Such rules
+# have two more terms:
+# - `unless` a short window shows that the failure is over. With too few scrapes for that window, this has no effect.
+# - `and` the counter still exists, if it has labels. A new process has no such counter until its first failure.
 groups:
   - name: atoll-levels
     rules:
       - record: atoll:converged_in_time:ratio5m
         # If no event arrives in time, the first series does not exist; the second term then gives 0.
         expr: (sum by (from, job) (rate(atoll_events_in_time_total[5m])) or sum by (from, job) (rate(atoll_events_received_total[5m])) * 0) / sum by (from, job) (rate(atoll_events_received_total[5m]))
+      - record: atoll:converged_in_time:ratio1m
+        expr: sum by (from, job) (rate(atoll_events_in_time_total[1m])) / sum by (from, job) (rate(atoll_events_received_total[1m]))
       - record: atoll:staleness_millis:p99_5m
         expr: histogram_quantile(0.99, sum by (le, from, job) (rate(atoll_staleness_millis_bucket[5m])))
+      - record: atoll:staleness_millis:p99_1m
+        expr: histogram_quantile(0.99, sum by (le, from, job) (rate(atoll_staleness_millis_bucket[1m])))
       - record: atoll:conflicts:ratio5m
         expr: sum by (job) (rate(atoll_conflicts_total[5m])) / (sum by (job) (rate(atoll_events_committed_total[5m])) + sum by (job) (rate(atoll_events_received_total[5m])))
+      - record: atoll:conflicts:ratio1m
+        expr: sum by (job) (rate(atoll_conflicts_total[1m])) / (sum by (job) (rate(atoll_events_committed_total[1m])) + sum by (job) (rate(atoll_events_received_total[1m])))
       - record: atoll:acks_incomplete:ratio5m
         expr: sum by (job) (rate(atoll_acks_incomplete_total[5m])) / (sum by (job) (rate(atoll_acks_incomplete_total[5m])) + sum by (job) (rate(atoll_acks_millis_count[5m])))
 
   - name: atoll-alerts
     rules:
       - alert: AtollDown
-        # Only processes that have responded within a day, because other jobs have the series `up` as well.
-        expr: up == 0 and on (instance, job) max_over_time(atoll_owned_shards[1d])
+        # Only jobs in which a process has responded within a day, because other jobs have the series `up` as well.
+        expr: up == 0 and on (job) max_over_time(atoll_owned_shards[1d])
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} does not respond'
+          runbook: docs/operating/runbooks/atoll-down.md
+      # On Kubernetes, the targets vanish with the pods, and `up` with them. The next two alerts need no target of the lost region.
+      - alert: AtollRegionSilent
+        expr: min by (from, job) (atoll_region_silent) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.from }} is down or partitioned: {{ $labels.job }} receives no heartbeats from it'
+          runbook: docs/operating/runbooks/atoll-down.md
+      - alert: AtollAbsent
+        expr: absent(atoll_ready)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Prometheus gets no metrics from any process of Atoll'
           runbook: docs/operating/runbooks/atoll-down.md
       - alert: AtollNotReady
         expr: atoll_ready == 0
@@ -39,21 +65,24 @@ groups:
           summary: 'Strong reads and writes fail in {{ $labels.job }}: it reaches no leader for {{ $value }} shards'
           runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollOverloaded
-        expr: sum by (reason, job) (rate(atoll_requests_rejected_total[5m])) > 0.1
+        expr: >-
+          sum by (reason, job) (rate(atoll_requests_rejected_total[5m])) > 0.1
+          and sum by (reason, job) (atoll_requests_rejected_total)
+          unless sum by (reason, job) (rate(atoll_requests_rejected_total[1m])) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} rejects requests, because its limit for {{ $labels.reason }} is reached'
           runbook: docs/operating/runbooks/atoll-overloaded.md
       - alert: AtollConvergenceSlow
-        expr: atoll:converged_in_time:ratio5m < 0.99
+        expr: atoll:converged_in_time:ratio5m < 0.99 unless atoll:converged_in_time:ratio1m >= 0.99
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: 'Less than 99% of the events of {{ $labels.from }} reach {{ $labels.job }} within 100 ms plus the link delay'
           runbook: docs/operating/runbooks/atoll-convergence-slow.md
       - alert: AtollStale
-        expr: atoll:staleness_millis:p99_5m > 2000
+        expr: atoll:staleness_millis:p99_5m > 2000 unless atoll:staleness_millis:p99_1m <= 2000
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -67,14 +96,14 @@ groups:
           summary: 'The age of the data from {{ $labels.from }} is unknown in {{ $labels.job }}'
           runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollConflictRateHigh
-        expr: atoll:conflicts:ratio5m > 0.01
+        expr: atoll:conflicts:ratio5m > 0.01 unless atoll:conflicts:ratio1m <= 0.01
         for: 15m
         labels: { severity: info }
         annotations:
           summary: 'More than 1 in 100 events in {{ $labels.job }} conflicts with another event'
           runbook: docs/operating/runbooks/atoll-conflict-rate-high.md
       - alert: AtollAcksIncomplete
-        expr: atoll:acks_incomplete:ratio5m > 0.001
+        expr: max by (job) (atoll:acks_incomplete:ratio5m) > 0.001 unless sum by (job) (rate(atoll_acks_incomplete_total[1m])) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -82,14 +111,21 @@ groups:
           runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollWritesFailed
         # The first term also finds a region that receives no writes, because it is not ready.
-        expr: max by (job) (atoll_writes_failing) > 0 or sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[5m])) > 0.1
+        expr: >-
+          max by (job) (atoll_writes_failing) > 0
+          or sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[5m])) > 0.1
+          and sum by (job) (atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"})
+          unless sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[30s])) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: 'Writes fail in {{ $labels.job }}'
           runbook: docs/operating/runbooks/atoll-not-ready.md
       - alert: AtollReadsRejected
-        expr: sum by (level, code, job) (rate(atoll_reads_rejected_total[5m])) > 0.1
+        expr: >-
+          sum by (level, code, job) (rate(atoll_reads_rejected_total[5m])) > 0.1
+          and sum by (level, code, job) (atoll_reads_rejected_total)
+          unless sum by (level, code, job) (rate(atoll_reads_rejected_total[1m])) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -157,7 +193,8 @@ groups:
           summary: 'Writes in {{ $labels.job }} get slower, because a {{ $labels.kind }} holds a snapshot of Postgres: process "{{ $labels.pid }}", role "{{ $labels.role }}", application "{{ $labels.application }}"'
           runbook: docs/operating/runbooks/atoll-snapshot-open.md
       - alert: AtollLogHeld
-        expr: sum by (cause, job) (atoll_log_held_bytes) > 0
+        # The second term keeps the value of a process that has ended, so that a restart does not begin the hour anew.
+        expr: sum by (cause, job) (atoll_log_held_bytes) > 0 or sum by (cause, job) (last_over_time(atoll_log_held_bytes[5m])) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -171,7 +208,12 @@ groups:
           summary: 'Events in {{ $labels.job }} cannot be applied until an operator acts'
           runbook: docs/operating/runbooks/atoll-events-quarantined.md
       - alert: AtollUnexpectedErrors
-        expr: sum by (during, job) (rate(atoll_unexpected_errors_total[10m])) > 0
+        # The counter appears with its first error, which rate() misses. The second term finds a new counter.
+        expr: >-
+          sum by (during, job) (rate(atoll_unexpected_errors_total[10m])) > 0
+          or sum by (during, job) (
+            last_over_time(atoll_unexpected_errors_total[10m]) unless last_over_time(atoll_unexpected_errors_total[1h] offset 10m)
+          )
         labels: { severity: warning }
         annotations:
           summary: 'A bug in {{ $labels.job }} rejects each {{ $labels.during }} that meets it'
@@ -184,15 +226,17 @@ groups:
           summary: 'Two different events of {{ $labels.actor }} have the same sequence number; {{ $labels.job }} has stopped that stream'
           runbook: docs/operating/runbooks/atoll-fork.md
       - alert: AtollRegionsDiffer
-        expr: max by (cause, job) (atoll_verification_differences) > 0
+        # A new process reads the findings after a minute. Until then, the last value of the former process counts.
+        expr: max by (cause, job) (last_over_time(atoll_verification_differences[5m])) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has found entities that are wrong in some region, with the cause {{ $labels.cause }}'
           runbook: docs/operating/runbooks/atoll-regions-differ.md
       - alert: AtollNotVerified
         # A run takes about 3 days per 100 million entities, so a run that advances without skipping anything may finish.
+        # The range bridges a restart, which would begin the day anew.
         expr: >-
-          time() - max by (job) (atoll_verification_complete_timestamp_seconds) > 7 * 86400
+          time() - max by (job) (max_over_time(atoll_verification_complete_timestamp_seconds[1h])) > 7 * 86400
           unless time() - max by (job) (atoll_verification_progress_timestamp_seconds) < 3600
         for: 1d
         labels: { severity: warning }
@@ -200,8 +244,10 @@ groups:
           summary: '{{ $labels.job }} has not completed a verification for a week'
           runbook: docs/operating/runbooks/atoll-regions-differ.md
       - alert: AtollRecordsRejected
-        expr: sum by (reason, job) (rate(atoll_records_rejected_total[10m])) > 0
-        for: 10m
+        # Records were rejected in the last minute, and also 10 to 20 minutes ago. Unlike `for`, this finds rare ones too.
+        expr: >-
+          sum by (reason, job) (atoll_records_rejected_total > atoll_records_rejected_total offset 1m)
+          and sum by (reason, job) (rate(atoll_records_rejected_total[10m] offset 10m)) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} does not store some records of its Kafka cluster, or fetched events: {{ $labels.reason }}'

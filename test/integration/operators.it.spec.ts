@@ -175,6 +175,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_open_snapshot_seconds{${labels},kind="session",pid="7",role="backup",application="pg_dump"}`]:
         isHealthy ? '60x60' : '60+60x60',
       [`atoll_deployment_problems{${labels},subject="slow commits",severity="error"}`]: gauge,
+      [`atoll_region_silent{${link}}`]: gauge,
       [bypassed]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_outbox_age_millis{${labels}}`]: isHealthy ? '0x60' : '0+60000x60',
@@ -195,7 +196,9 @@ describe.concurrent('the alert rules', () => {
   it('all fire when everything is wrong', async (context) =>
     expectFiring(
       await requiredProgram(context, 'promtool'),
-      rules.flatMap(({ alert }) => alert ?? []).filter((alert) => alert !== 'AtollNotVerified'),
+      rules
+        .flatMap(({ alert }) => alert ?? [])
+        .filter((alert) => !['AtollNotVerified', 'AtollAbsent'].includes(alert)),
       series(false),
     ));
 

@@ -39,13 +39,16 @@ export class Prometheus {
     const credentials = join(directory, 'token');
     await writeFile(credentials, token);
     const { scrape_configs: jobs } = parse(readText('deploy/prometheus/prometheus.yml')) as Configuration;
+    for (const [region, url] of Object.entries(regions))
+      await writeFile(targetsFile(directory, region), JSON.stringify([{ targets: [new URL(url).host] }]));
     const configuration = {
       global: { scrape_interval: '1s', evaluation_interval: '1s' },
       rule_files: [rulesPath],
       scrape_configs: jobs.map((job) => ({
         ...job,
         authorization: { ...job.authorization, credentials_file: credentials },
-        static_configs: [{ targets: [new URL(regions[job.job_name] ?? '').host] }],
+        static_configs: [],
+        file_sd_configs: [{ files: [targetsFile(directory, job.job_name)] }],
       })),
     };
     const file = join(directory, 'prometheus.yml');
@@ -60,6 +63,11 @@ export class Prometheus {
     const started = new Prometheus(`http://${address}`, child, directory);
     await until(async () => (await fetch(`${started.url}/-/ready`).catch(() => undefined))?.ok === true);
     return started;
+  }
+
+  /** Takes a region out of the service discovery, as Kubernetes does when its pods are deleted. */
+  removeTargets(region: string): Promise<void> {
+    return writeFile(targetsFile(this.directory, region), '[]');
   }
 
   async get<T>(path: string): Promise<T> {
@@ -93,20 +101,68 @@ export async function expectFiring(
   series: Readonly<Record<string, string>>,
   hours = 1,
 ): Promise<void> {
-  const directory = await mkdtemp(join(tmpdir(), 'atoll-rules-'));
   const firing = {
     expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
     eval_time: `${hours}h`,
     exp_samples: alerts.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
   };
+  // Without a series of any process, AtollAbsent fires.
+  await testRules(promtool, '1m', { 'atoll_ready{job="other"}': `1x${hours * 60}`, ...series }, [firing]);
+}
+
+/** Whether an alert fires at any time in the range. */
+export interface FiringRange {
+  readonly fromSeconds: number;
+  readonly toSeconds: number;
+  readonly fires: boolean;
+}
+
+/**
+ * Evaluates the alert rules on series with one value per interval.
+ *
+ * @param promtool path of the program
+ * @throws Error unless the alert fires as the ranges say
+ */
+export async function expectTimeline(
+  promtool: string,
+  { alert, intervalSeconds }: { readonly alert: string; readonly intervalSeconds: number },
+  series: Readonly<Record<string, string>>,
+  ranges: readonly FiringRange[],
+): Promise<void> {
+  const firing = `ALERTS{alertname="${alert}",alertstate="firing"}`;
+  const checks = ranges.map(({ fromSeconds, toSeconds, fires }) => ({
+    expr: `max(max_over_time(${firing}[${toSeconds - fromSeconds}s]))`,
+    eval_time: `${toSeconds}s`,
+    exp_samples: fires ? [{ labels: '{}', value: 1 }] : [],
+  }));
+  await testRules(promtool, `${intervalSeconds}s`, series, checks);
+}
+
+async function testRules(
+  promtool: string,
+  interval: string,
+  series: Readonly<Record<string, string>>,
+  checks: readonly object[],
+): Promise<void> {
+  const directory = await mkdtemp(join(tmpdir(), 'atoll-rules-'));
   const inputs = Object.entries(series).map(([name, values]) => ({ series: name, values }));
-  const tests = [{ interval: '1m', input_series: inputs, promql_expr_test: [firing] }];
+  const tests = [{ interval, input_series: inputs, promql_expr_test: checks }];
   try {
     const file = join(directory, 'test.yml');
-    await writeFile(file, JSON.stringify({ rule_files: [rulesPath], evaluation_interval: '1m', tests }));
+    // Without an order, promtool may evaluate the alerts before the series that they use are recorded.
+    const order = ['atoll-levels', 'atoll-alerts'];
+    const content = {
+      rule_files: [rulesPath],
+      evaluation_interval: interval,
+      group_eval_order: order,
+      tests,
+    };
+    await writeFile(file, JSON.stringify(content));
     const { status, stdout, stderr } = spawnSync(promtool, ['test', 'rules', file], { encoding: 'utf8' });
     if (status !== 0) throw new Error(`promtool: ${stdout}${stderr}`);
   } finally {
     await rm(directory, { recursive: true });
   }
 }
+
+const targetsFile = (directory: string, region: string): string => join(directory, `targets-${region}.json`);

@@ -1,5 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Controller, Header } from '@nestjs/common';
+import { reportSilentRegions } from '@atoll/engine/region/report-silent-regions.js';
 import { StatusReader } from '@atoll/engine/region/status-reader.js';
 import { ProcessIdentity } from '../engine/process-identity.js';
 import { Operation } from '../http/operation.decorator.js';
@@ -44,6 +45,7 @@ export class HealthController {
 
   /** Updates the gauges that are computed for a scrape. A database that does not respond must not delay the metrics. */
   private async refreshGauges(): Promise<void> {
+    reportSilentRegions(this.telemetry, this.status.report());
     const refresh = Promise.all([
       this.status.readLocal(),
       this.health.whyNotReady().then((problem) => this.telemetry.gauge('ready', problem ? 0 : 1)),

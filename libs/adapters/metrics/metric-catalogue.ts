@@ -243,6 +243,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: ['kind', 'pid', 'role', 'application'],
   },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
+  region_silent: {
+    help: '1 while this process receives no heartbeats from a region that is not removed. NaN while it owns no shard. Take the minimum over the processes',
+    labels: ['from'],
+  },
   writes_failing: {
     help: '1 while all commits of this process fail, or the database has lost events. The process is not ready then',
     labels: [],

@@ -6,9 +6,10 @@ const intro = `# Metrics
 
 ## Scraping
 
-\`/metrics\` needs a token, for which the role \`metrics\` is enough. The alert rules expect one scrape job per region:
+\`/metrics\` needs a token, for which the role \`metrics\` is enough. The alert rules expect one scrape job per region. With an interval above 15 s, some alerts can begin and end up to 5 minutes late.
 
 \`\`\`yaml
+global: { scrape_interval: 15s, evaluation_interval: 15s }
 rule_files: [atoll.rules.yml]
 scrape_configs:
   - job_name: us
@@ -22,7 +23,8 @@ scrape_configs:
 
 | target | alerts |
 | --- | --- |
-| All processes respond and are ready | \`AtollDown\`, \`AtollNotReady\` |
+| All processes respond and are ready | \`AtollDown\`, \`AtollAbsent\`, \`AtollNotReady\` |
+| Each region that is not removed sends heartbeats | \`AtollRegionSilent\` |
 | Requests succeed | \`AtollWritesFailed\`, \`AtollReadsRejected\`, \`AtollOverloaded\`, \`AtollClockOutOfBounds\` |
 | Each strong shard has a leader | \`AtollNoLeader\` |
 | 99% of events reach another region within 100 ms plus half a round trip | \`AtollConvergenceSlow\` |

@@ -97,6 +97,7 @@ export type GaugeName =
   | 'deployment_problems'
   | 'open_snapshot_seconds'
   | 'isolated'
+  | 'region_silent'
   | 'writes_failing'
   | 'verification_differences'
   | 'verification_progress_timestamp_seconds'

@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, vi } from 'vitest';
+import type { FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { handOverAll, readTopology, readVoters } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
@@ -23,7 +24,7 @@ async function slowCommitsIn(suite: FaultHarness, region: string) {
 }
 
 async function write(suite: FaultHarness, region: string, type: string, id: string): Promise<void> {
-  const operation =
+  const operation: FieldOperation =
     type === 'payment'
       ? { field: 'state', op: 'set', value: id }
       : { field: 'visits', op: 'increment', by: 1 };
