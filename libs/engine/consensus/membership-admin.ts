@@ -83,11 +83,14 @@ export class MembershipAdmin {
     change: VoterChange,
     { dryRun, maxWaitMillis }: { readonly dryRun: boolean; readonly maxWaitMillis: number },
   ): Promise<MembershipChangeResult> {
-    const { clock, allRegions, progress, telemetry } = this.context;
+    const { clock, allRegions, origins, progress, telemetry } = this.context;
     const { memberships, leaderAdmin } = this.parts;
-    // A region that is no longer in the settings can still be a voter, so its removal must be possible.
-    const isVoter = memberships.all.some((known) => known.voters.includes(change.region));
-    if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isVoter))
+    // A region that is no longer in the settings can still be a voter, so its removal must be possible. If the
+    // voters were never changed, they follow the settings, and that removal has nothing to change.
+    const isKnown =
+      origins.includes(change.region) ||
+      memberships.all.some((known) => known.voters.includes(change.region));
+    if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isKnown))
       throw new OperatingError('invalid_request', `'${change.region}' is not a configured region`);
     await this.assertStrongLog();
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;

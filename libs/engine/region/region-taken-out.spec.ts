@@ -115,6 +115,16 @@ describe('a region that was taken out of the settings', () => {
     await expect(change('remove', 'xx')).rejects.toMatchObject({ code: 'invalid_request' });
   });
 
+  it('is no voter any more if the voters were never changed, and its removal changes nothing', async () => {
+    const world = await started();
+    await world.takeOut('eu');
+    const removal = { kind: 'remove', region: 'eu', isStopped: false } as const;
+    const result = await world.run(
+      world.region('us').membershipAdmin.change(removal, { dryRun: false, maxWaitMillis: 20_000 }),
+    );
+    expect(result).toMatchObject({ after: { voters: ['ap', 'us'] }, isApplied: false });
+  });
+
   it('keeps the sessions that began there', async () => {
     const world = await started();
     const written = await change(world, 'eu', 'stock', { field: 'units', op: 'increment', by: 1 });
