@@ -91,7 +91,12 @@ export const longParts = {
   faults: { files: ['test/integration/{faults,strong}/**'] },
   distance: { files: ['test/integration/distance/**'] },
   histories: { files: ['test/integration/{histories/**,benchmarks.*,document.*}'] },
-  lifecycle: { files: ['test/integration/{cloned-database,new-database,new-region,drill,drills}.*'] },
+  lifecycle: {
+    files: [
+      'test/integration/{cloned-database,new-database,new-region,drill,drills}.*',
+      'test/integration/hostile-region/**',
+    ],
+  },
   retention: { files: ['test/integration/retention/retention.*'] },
   'power-cut': { files: ['test/integration/power-cut/**'] },
   service: { files: ['test/integration/**'] },

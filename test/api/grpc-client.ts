@@ -88,18 +88,15 @@ export class GrpcTestClient {
   private readonly reflection: Client & Readonly<Record<string, (...args: Any[]) => Any>>;
   readonly health: Client & Readonly<Record<string, (...args: Any[]) => Any>>;
 
-  constructor(address: string) {
+  constructor(address: string, security = credentials.createInsecure()) {
     const loaded: Any = loadPackageDefinition(loadSync(atollProtoPaths(), atollLoaderOptions));
     const options = { 'grpc.max_receive_message_length': -1, 'grpc.max_send_message_length': -1 };
-    this.client = new loaded.atoll.v1.Atoll(address, credentials.createInsecure(), options);
+    this.client = new loaded.atoll.v1.Atoll(address, security, options);
     const reflected: Any = loadPackageDefinition(
       loadSync(reflectionProto(), { keepCase: false, oneofs: true }),
     );
-    this.reflection = new reflected.grpc.reflection.v1.ServerReflection(
-      address,
-      credentials.createInsecure(),
-    );
-    this.health = new loaded.grpc.health.v1.Health(address, credentials.createInsecure());
+    this.reflection = new reflected.grpc.reflection.v1.ServerReflection(address, security);
+    this.health = new loaded.grpc.health.v1.Health(address, security);
   }
 
   call(

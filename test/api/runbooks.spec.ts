@@ -14,8 +14,10 @@ const cleanup = { token: 'a-token-of-a-faulty-job', role: 'admin', name: 'cleanu
 /** "Not complete yet: retry the command later". */
 const retryLater = 5;
 
+/** The commands of hostile-region need real servers, and run in test/integration/hostile-region. */
+const runbookPath = /^docs\/operating\/runbooks\/(?!hostile-region).*\.md$/;
 const commands = new Map<string, string>();
-for (const path of trackedFiles().filter((file) => /^docs\/operating\/runbooks\/.*\.md$/.test(file)))
+for (const path of trackedFiles().filter((file) => runbookPath.test(file)))
   for (const [, block = ''] of readText(path).matchAll(/^ *```sh\n([\s\S]*?)^ *```/gm))
     for (const line of block.trim().split('\n')) commands.set(line.trim(), path);
 

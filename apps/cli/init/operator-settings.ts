@@ -11,7 +11,7 @@ export interface OperatorSettings {
   /** The URL of each region, or those of its processes; empty if it is not filled in yet. */
   readonly endpoints: Readonly<Record<string, string | readonly string[]>>;
   readonly tokenFile?: string;
-  /** PEM file with CAs that commands trust, besides those of the machine. */
+  /** PEM file with CAs that commands trust, besides those that Node trusts. */
   readonly ca?: string;
 }
 

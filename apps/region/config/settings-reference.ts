@@ -48,7 +48,7 @@ An open connection keeps its certificate and its login while it works. A process
 
 - **A password of Postgres or Kafka:** [create a second account](../operating/kubernetes.md#passwords-of-postgres-and-kafka), and write it to the settings. Disable the first account when no process uses it.
 - **A client's token:** add an entry with the same \`name\` and a new \`token\`, change the client, and remove the old entry.
-- **Keys of regions:** see [peerKeys](#peerkeys) and [publicKeys](#publickeys). Removing a peer key invalidates the session tokens and feed positions that it signed.
+- **Keys of regions:** see [peerKeys](#peerkeys) and [publicKeys](#publickeys). Removing a peer key invalidates the session tokens and feed positions that it signed. A process can accept those in its cache until it restarts. If the keys of a region were stolen, [lock it out](../operating/runbooks/hostile-region.md).
 - **The secret between the processes of a region:** run these statements. After each one, send SIGHUP to all processes of the region.
 
 \`\`\`sql

@@ -168,7 +168,7 @@ const postgresUrl = z
   .refine((text) => URL.canParse(text), 'must be a postgres:// URL')
   .refine(
     (text) => !URL.canParse(text) || hasValidSslMode(new URL(text)),
-    'takes sslmode=verify-full (with sslrootcert=FILE where the operating system does not know the CA), verify-ca with sslrootcert=FILE, or disable',
+    'takes sslmode=verify-full (with sslrootcert=FILE unless the CA is built into Node), verify-ca with sslrootcert=FILE, or disable',
   );
 
 interface SettingDefinition {
@@ -255,7 +255,7 @@ export const settingDefinitions = {
     schema: perCluster(tlsFiles).default(new Map()),
     yaml: true,
     description:
-      'TLS per Kafka cluster; `*` stands for all other regions. PEM files: `ca` (default: the CAs of the operating system), `cert` and `key` for a client certificate. Host names are always verified',
+      'TLS per Kafka cluster; `*` stands for all other regions. PEM files: `ca` (default: the public CAs that are built into Node), `cert` and `key` for a client certificate. Host names are always verified',
   },
   kafkaSasl: {
     env: 'ATOLL_KAFKA_SASL',
@@ -377,7 +377,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(publicKeys),
     description:
-      'Public key of every region, including the local region. To change a key, first add the new one to the list of that region, in all regions. Keep the old one unless it has leaked. It verifies the events from before the change, which a lost region needs to fill an empty database. Without it, that region needs a clone',
+      'Public key of every region, including the local region. To change a key, first add the new one to the list of that region, in all regions. Keep the old one unless it has leaked and its region is still in `peers`. It verifies the events from before the change, which a lost region needs to fill an empty database. Without it, that region needs a clone',
   },
   kafkaDriver: {
     env: 'ATOLL_KAFKA_DRIVER',
