@@ -388,8 +388,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'No leader serves the shard at the moment',
     meaning:
-      'The shard of this strong entity had no leader within `Atoll-Max-Wait`. An election or a handover is in progress, or the leader is unreachable.',
-    whatToDo: 'Retry with the same mutation id, or allow a longer `Atoll-Max-Wait`.',
+      'The shard of this strong entity had no leader within `Atoll-Max-Wait`. An election or a handover is in progress, or the leader is unreachable. `leader`, if present, names a leader that works, but that this region cannot reach. The request then fails without waiting for `Atoll-Max-Wait`, and was not executed.',
+    whatToDo:
+      'Retry with the same mutation id, or allow a longer `Atoll-Max-Wait`. If the error has `leader`, retry in another region.',
+    properties: ['leader'],
   },
   type_moving: {
     httpStatus: 503,

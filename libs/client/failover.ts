@@ -4,6 +4,7 @@ import { distantHealthMillisMax } from './http/health-timeout.js';
 import type { RegionClient } from './region-client.js';
 import { showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
+import { cutOffLeaderOf, LeaderDetours, type DetourCall } from './routing/leader-detours.js';
 import { ProcessFailed } from './routing/process-failed.js';
 import { traceAttempts } from './tracing.js';
 
@@ -89,7 +90,9 @@ export interface FailoverOptions {
 
 type Send<T> = (region: RegionClient, signal: AbortSignal) => Promise<T>;
 
-interface CallRules extends Pick<RetryOptions, 'isFinal' | 'waitsForRoom'> {
+interface CallRules extends Pick<RetryOptions, 'isFinal' | 'waitsForRoom' | 'leaderWaitMillis'> {
+  /** Calls with the same value need the same leaders. They avoid the regions that have not reached one. */
+  readonly leadersOf?: string | undefined;
   /** The only region that can accept the call. Without effect if the client does not have that region. */
   readonly onlyRegion?: string | undefined;
   /** The region of the reservation that the call confirms or cancels. */
@@ -101,6 +104,7 @@ interface Attempt {
   readonly isFirst: boolean;
   readonly deadline: number;
   readonly waits: AttemptWaits;
+  readonly detour: DetourCall | undefined;
   /** The regions in which the work can continue if the attempt gets no response. */
   readonly nextRegions: () => readonly string[];
 }
@@ -114,6 +118,7 @@ export class Failover {
   private readonly retryBudget = new RetryBudget(128);
   /** A lost region gets many calls until its loss is noticed. Their first retry uses this budget, while it lasts. */
   private readonly failoverBudget = new RetryBudget(2_048);
+  private readonly detours = new LeaderDetours(() => this.clock.monotonicMillis());
 
   constructor(
     regions: readonly RegionClient[],
@@ -163,25 +168,28 @@ export class Failover {
    */
   call<T>(send: Send<T>, { reservedIn, ...rules }: CallRules = {}): Promise<T> {
     const traced = traceAttempts(send);
-    if (reservedIn !== undefined) return this.settle(traced, reservedIn, rules.isFinal);
+    if (reservedIn !== undefined) return this.settle(traced, reservedIn, rules);
     return this.retry(traced, rules);
   }
 
-  private retry<T>(send: Send<T>, { onlyRegion, isFinal, waitsForRoom }: CallRules): Promise<T> {
+  private retry<T>(send: Send<T>, rules: CallRules): Promise<T> {
+    const { onlyRegion, isFinal, waitsForRoom, leadersOf, leaderWaitMillis } = rules;
     const waits = new AttemptWaits(this.options.connectMillis);
     const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
+    const detour = leadersOf === undefined ? undefined : this.detours.begin(leadersOf);
     // A caller that handles the failure itself can choose any region afterwards.
     const nextRegions = () => (isFinal?.(new NoResponse(noResponse, true)) === true ? this.names : regions);
     return retryCall(
       ({ region, isFirst, deadline }) =>
-        this.attempt(send, { target: this.targetOf(region), isFirst, deadline, waits, nextRegions }),
+        this.attempt(send, { target: this.targetOf(region), isFirst, deadline, waits, detour, nextRegions }),
       {
         timeoutMillis: this.options.timeoutMillis,
         isFinal,
         waitsForRoom,
+        leaderWaitMillis,
         choice: {
           regions,
-          choose: (allowed) => this.choose(allowed).client.region,
+          choose: (allowed) => this.choose(allowed, detour).client.region,
           health: () => ({
             down: this.down.map(({ region }) => region),
             isBudgetSpent: this.retryBudget.isSpent,
@@ -193,21 +201,22 @@ export class Failover {
   }
 
   /**
-   * Sends a call to the region of its reservation. If that region is down, the others accept the call for a strong type. The
-   * client does not know whether the type is strong, so it tries them.
+   * Sends a call to the region of its reservation. If that region is down or cannot reach the leader, the others accept the call
+   * for a strong type. The client does not know whether the type is strong, so it tries them.
    */
-  private async settle<T>(send: Send<T>, onlyRegion: string, isFinal: CallRules['isFinal']): Promise<T> {
+  private async settle<T>(send: Send<T>, onlyRegion: string, { isFinal, leadersOf }: CallRules): Promise<T> {
     const retry = (rules: CallRules) => this.retry(send, { ...rules, waitsForRoom: true });
+    const needsOthers = (error: AtollError) => showsRegionDown(error) || cutOffLeaderOf(error) !== undefined;
     try {
       return await retry({
         onlyRegion,
-        isFinal: (error) => showsRegionDown(error) || isFinal?.(error) === true,
+        isFinal: (error) => needsOthers(error) || isFinal?.(error) === true,
       });
     } catch (thrown) {
-      if (!showsRegionDown(classifyFailure(thrown).error)) throw thrown;
+      if (!needsOthers(classifyFailure(thrown).error)) throw thrown;
     }
     try {
-      return await retry({ isFinal });
+      return await retry({ isFinal, leadersOf });
     } catch (thrown) {
       if (classifyFailure(thrown).error.code !== 'reservation_in_other_region') throw thrown;
     }
@@ -219,6 +228,7 @@ export class Failover {
     try {
       const result = await this.watch(send, attempt);
       target.respondedMillis = this.clock.monotonicMillis();
+      attempt.detour?.succeeded();
       this.retryBudget.succeeded();
       this.failoverBudget.succeeded();
       return result;
@@ -234,8 +244,9 @@ export class Failover {
     return target;
   }
 
-  private recordFailure({ target, isFirst }: Attempt, error: AtollError): void {
+  private recordFailure({ target, isFirst, detour }: Attempt, error: AtollError): void {
     if (error instanceof ProcessFailed) return;
+    detour?.failed(target.client.region, error);
     if (showsRegionDown(error)) target.isDown = true;
     else target.respondedMillis = this.clock.monotonicMillis();
     if (!wasSentInVain(error)) return;
@@ -304,11 +315,12 @@ export class Failover {
     return !target.isDown;
   }
 
-  /** The nearest of these regions that serves. If all are down, the nearest. */
-  private choose(regions: readonly string[]): Target {
+  /** The nearest of these regions that serves, in the order of the detour if there is one. If all are down, the first. */
+  private choose(regions: readonly string[], detour?: DetourCall): Target {
     // Also regions behind the chosen one: they may have units, a page or an earlier attempt.
     for (const target of this.targets) if (target.isDown) this.probe(target);
     const allowed = this.targets.filter(({ client }) => regions.includes(client.region));
+    if (detour) allowed.sort((a, b) => detour.rankOf(a.client.region) - detour.rankOf(b.client.region));
     const chosen = allowed.find(({ isDown }) => !isDown) ?? allowed[0];
     if (chosen === undefined) throw new Error('a client needs at least one region');
     return chosen;

@@ -1,5 +1,6 @@
 import type { Problem } from '@atoll/api/types.js';
 import { isBadGateway, NoResponse, RequestRejected, type AtollError } from './errors.js';
+import { cutOffLeaderOf } from './routing/leader-detours.js';
 import { ProcessFailed } from './routing/process-failed.js';
 
 /** The failed attempts of one call. Regions are given by their names. */
@@ -25,6 +26,8 @@ export interface Failure {
   readonly isPastDeadline: boolean;
   /** The call does not end when its regions have no majority. */
   readonly waitsForMajority?: boolean | undefined;
+  /** The call does not end when its regions cannot reach a leader that works. */
+  readonly waitsForLeader?: boolean | undefined;
   /** The call does not end when a queue is full. */
   readonly waitsForRoom?: boolean | undefined;
 }
@@ -61,20 +64,23 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
     return { kind: 'pause', regions: [region], attempts: afterPause };
   const untried = left.filter((one) => !failed.some((attempt) => attempt.region === one));
   if (untried.length > 0) return { kind: 'send', regions: untried, attempts };
-  const noMajority = !failure.waitsForMajority && findNoMajority(failed.map((attempt) => attempt.error));
-  return noMajority
-    ? { kind: 'fail', error: rejection ?? noMajority }
+  const errors = failed.map((attempt) => attempt.error);
+  const partition = !failure.waitsForMajority && findPartition(errors, failure);
+  return partition
+    ? { kind: 'fail', error: rejection ?? partition }
     : { kind: 'pause', regions: left, attempts: afterPause };
 }
 
 /**
- * The error `no_majority`, if the errors of all regions show that none has a majority. A region that got the call and did not respond
- * may only be slow, so such regions must be too few for a majority.
+ * The first error, if the errors of all regions show that none reaches a majority or the leader. A region that got the call and did
+ * not respond may only be slow, so such regions must be too few for a majority.
  */
-function findNoMajority(errors: readonly AtollError[]): AtollError | undefined {
+function findPartition(errors: readonly AtollError[], { waitsForLeader }: Failure): AtollError | undefined {
   const responses = errors.filter((error) => !(error instanceof NoResponse));
   const slow = errors.filter((error) => error instanceof NoResponse && error.wasSent && !isBadGateway(error));
-  const isKnown = responses.every(namesUnreachableVoters) && slow.length <= errors.length / 2;
+  const isPartitioned = (error: AtollError): boolean =>
+    namesUnreachableVoters(error) || (!waitsForLeader && cutOffLeaderOf(error) !== undefined);
+  const isKnown = responses.every(isPartitioned) && slow.length <= errors.length / 2;
   return isKnown ? responses[0] : undefined;
 }
 

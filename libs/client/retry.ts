@@ -1,5 +1,6 @@
 import { sleep, systemClock, type Clock } from './clock.js';
 import { NoResponse, RequestRejected, type AtollError } from './errors.js';
+import { cutOffLeaderOf } from './routing/leader-detours.js';
 import { decideRetry, noAttempts, type Failure } from './retry-decision.js';
 
 /** The regions that can get the attempts of a call. */
@@ -17,6 +18,8 @@ export interface RetryOptions {
   readonly isFinal?: ((error: AtollError) => boolean) | undefined;
   /** A full queue does not end the call. For calls that complete or undo earlier work, such as a refund. */
   readonly waitsForRoom?: boolean | undefined;
+  /** For this time, the call does not end when its regions cannot reach a leader that works. Default 0. */
+  readonly leaderWaitMillis?: number | undefined;
   /** Receives the error of each attempt that is followed by another attempt. */
   readonly onRetry?: (error: AtollError) => void;
   /**
@@ -61,12 +64,14 @@ export async function retryCall<T>(
     timeoutMillis = timeoutMillisDefault,
     isFinal,
     waitsForRoom = false,
+    leaderWaitMillis = 0,
     onRetry,
     choice = noChoice,
     clock = systemClock,
   }: RetryOptions = {},
 ): Promise<T> {
   const deadline = clock.monotonicMillis() + timeoutMillis;
+  const leaderDeadline = clock.monotonicMillis() + leaderWaitMillis;
   const { regions } = choice;
   let next = { regions, attempts: noAttempts };
   const tried = new Set<string>();
@@ -84,6 +89,7 @@ export async function retryCall<T>(
         regions,
         isPastDeadline,
         waitsForMajority: choice === noChoice,
+        waitsForLeader: clock.monotonicMillis() < leaderDeadline,
         waitsForRoom: waitsForRoom || choice === noChoice,
         ...choice.health(),
       });
@@ -109,10 +115,11 @@ export function classifyFailure(error: unknown): {
 } {
   if (error instanceof NoResponse) return { error, retryable: true, mayHaveExecuted: error.wasSent };
   if (error instanceof RequestRejected) {
+    const isNotExecuted = notExecuted.has(error.code) || cutOffLeaderOf(error) !== undefined;
     return {
       error,
       retryable: error.retryable,
-      mayHaveExecuted: error.code === 'internal' || (error.retryable && !notExecuted.has(error.code)),
+      mayHaveExecuted: error.code === 'internal' || (error.retryable && !isNotExecuted),
     };
   }
   throw error;

@@ -463,6 +463,24 @@ export const mutants = [
   // Against the fixes of faults that the simulation has found.
   {
     rule: '§8',
+    name: 'a write that was sent to the leader is reported as not executed',
+    file: 'libs/engine/writes/command-router.ts',
+    find: '(isInDoubt || hasOwnerMoved)) throw unanswered();',
+    replace: '(isInDoubt || hasOwnerMoved)) throw error;',
+    spec: 'test/api/cut-link.spec.ts',
+    test: 'before the cut was noticed is not reported as rejected',
+  },
+  {
+    rule: '§8',
+    name: 'a heartbeat from before the probe proves that the leader is alive',
+    file: 'libs/engine/consensus/leader-contact.ts',
+    find: '(status.leaderSilenceMillis ?? Infinity) < this.heartbeatMillisMax',
+    replace: 'status.leaderSilenceMillis !== undefined',
+    spec: 'test/api/cut-link.spec.ts',
+    test: 'no call fails in a region that had lost the leader before',
+  },
+  {
+    rule: '§8',
     name: 'an event of a group waits for the predecessor of another entity',
     file: 'libs/engine/batch/event-applier.ts',
     find: 'if (!event.group) return this.unapplied.addPending(event, cause);',

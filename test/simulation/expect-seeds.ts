@@ -107,6 +107,7 @@ const situations = [
   'attempts of a transaction raced',
   'transaction replayed by another leader',
   'no_majority',
+  'leader cut off',
   'crash before a commit',
   'crash after a commit',
   'commit with unknown outcome',
@@ -162,6 +163,7 @@ type Situation = (typeof situations)[number];
 /** The features that make a situation likely. A situation that most runs can reach needs no entry. */
 const featuresFor: Partial<Record<string, readonly Feature[]>> = {
   'bounded read': ['levels'],
+  'leader cut off': ['strong'],
   'transaction replayed by another leader': ['transactions', 'handovers'],
   'projection equal to its region': ['publishing'],
   'command published': ['publishing'],

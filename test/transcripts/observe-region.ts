@@ -182,6 +182,8 @@ function requestText(request: Request): string {
       return `promise ${epochName(request.epoch)}`;
     case 'confirm':
       return 'which epoch have you promised?';
+    case 'status':
+      return 'which region leads?';
     case 'campaign':
       return 'become the leader';
     case 'handover':
@@ -220,6 +222,10 @@ function responseText(response: Response): string {
       return epochName(response.promised);
     case 'leader':
       return `${response.region} leads ${epochName(response.epoch)}`;
+    case 'status':
+      return response.leaderSilenceMillis === undefined
+        ? 'no leader sends heartbeats'
+        : `${response.leader}, with a heartbeat ${response.leaderSilenceMillis} ms ago`;
     case 'mode':
       return `${response.mode} for now`;
     case 'outcome':

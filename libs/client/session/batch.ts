@@ -116,7 +116,8 @@ async function sendChanges(
         if (error) (syncing[index] as Entry).outcome = { ok: false, error };
       if (withoutOutcome().length === 0) return;
     }
-    await context.send(entries[0]?.change.type ?? '', options, async (region, call) => {
+    const writtenTypes = entries.map(({ change }) => change.type);
+    await context.send(writtenTypes[0] ?? '', { ...options, writtenTypes }, async (region, call) => {
       const sent = withoutOutcome();
       const changes = sent.map(({ change }) => change);
       context.scans.noteWrites(changes);

@@ -10,6 +10,7 @@ import type { AcksOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
+import { cutOffLeaderOf } from '../routing/leader-detours.js';
 import { checkedOptions } from './check-arguments.js';
 import { PositionWarnings } from './position-warnings.js';
 import { Scans } from './query/scans.js';
@@ -69,6 +70,8 @@ export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitM
   readonly isRetriedByCaller?: boolean;
   /** The request undoes earlier work, so a full queue does not end it. */
   readonly waitsForRoom?: boolean;
+  /** The types of a write, which needs leaders if they are strong. A transaction names only its first type. */
+  readonly writtenTypes?: readonly string[] | undefined;
 }
 
 /** One attempt: one or more HTTP requests to the same region. The `session` of its result covers that of `call`. */
@@ -282,6 +285,7 @@ export class SessionContext {
       isIndependent = false,
       isRetriedByCaller = false,
       waitsForRoom,
+      writtenTypes,
     }: SendOptions,
     request: Attempt<T>,
   ): Promise<{ readonly result: T; readonly syncing: boolean }> {
@@ -290,6 +294,7 @@ export class SessionContext {
     const needsAll = !mayBeBehind && consistency !== 'strong';
     if (needsAll) this.tokens.takeBack();
     if (this.tokens.hasTooMany && !isIndependent) await this.combineTokens(type);
+    const isRead = writtenTypes === undefined;
     const attempt = async (session: string | undefined): Promise<T> => {
       const dependsOnSession = session !== undefined && consistency !== 'strong';
       const result = await this.failover.call(
@@ -311,6 +316,8 @@ export class SessionContext {
           onlyRegion,
           reservedIn,
           waitsForRoom,
+          leadersOf: isRead ? leadersOfRead(type, consistency, session) : leadersOfWrite(writtenTypes),
+          leaderWaitMillis: maxWaitMillis,
           isFinal: (error) => isRetriedByCaller || (dependsOnSession && isNotCaughtUp(error)),
         },
       );
@@ -328,7 +335,8 @@ export class SessionContext {
       return { result: await attempt(sent), syncing };
     } catch (error) {
       this.forgetLostWrites(sent, error);
-      if (!isNotCaughtUp(error) || sent === undefined || consistency !== undefined) throw error;
+      const isBehind = isNotCaughtUp(error) || (isRead && cutOffLeaderOf(error) !== undefined);
+      if (!isBehind || sent === undefined || consistency !== undefined) throw error;
       this.tokens.setAside(sent);
       traceRetry(error, (error as AtollError).region);
       return { result: await attempt(undefined), syncing: true };
@@ -355,7 +363,7 @@ export class SessionContext {
       try {
         const { result, syncing } = await this.sendWithTokens(
           entities[0]?.type ?? '',
-          options,
+          { writtenTypes: entities.slice(0, 1).map(({ type }) => type), ...options },
           (region, call) =>
             request(region, call).catch((error: unknown) => {
               attempts.failed(region.region, error);
@@ -446,6 +454,24 @@ export function userIdOf(user: string | number | null | undefined): string | und
   const id = user?.toString();
   if (id === '[object Object]') throw invalidRequest('user: expected the id of the user, got an object');
   return id;
+}
+
+/**
+ * A read at a weaker level needs a leader only if it must show a strong write that its region has not applied. So these reads
+ * leave their region only after one of them has failed.
+ */
+function leadersOfRead(
+  type: string,
+  consistency: string | undefined,
+  session: string | undefined,
+): string | undefined {
+  if (consistency === 'strong') return type;
+  return session === undefined ? undefined : `${type} in a session`;
+}
+
+/** A batch with several types takes no detour, because its eventual changes must stay in the nearest region. */
+function leadersOfWrite(types: readonly string[]): string | undefined {
+  return types.every((type) => type === types[0]) ? types[0] : undefined;
 }
 
 function isNotCaughtUp(error: unknown): boolean {

@@ -5,6 +5,7 @@ import type { ShardWorkParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Replication } from '../replication/build-replication.js';
+import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
@@ -12,6 +13,7 @@ import { consensusHandlers } from './consensus-handlers.js';
 import { Elections } from './elections.js';
 import { KnownMemberships } from './known-memberships.js';
 import { StrongCommands, type StrongCommandsParts } from './strong-commands.js';
+import { LeaderContact } from './leader-contact.js';
 import { LeaderReturn } from './leader-return.js';
 import { LeaderTracker } from './leader-tracker.js';
 import { MajorityContact } from './majority-contact.js';
@@ -33,6 +35,7 @@ export function buildConsensus(
     antiEntropy: { antiEntropy, cursors },
     escrow: { decider },
     entityLog,
+    links,
     requests,
     processRequests,
     checkCommand,
@@ -43,6 +46,7 @@ export function buildConsensus(
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
     readonly entityLog: EntityLog;
+    readonly links: LinkDelays;
     readonly requests: PeerRequests;
     readonly processRequests: ProcessRequests;
     readonly checkCommand: StrongCommandsParts['checkCommand'];
@@ -58,6 +62,16 @@ export function buildConsensus(
     processRequests,
   });
   const majority = new MajorityContact(context, { ownedShards, leaders, memberships, peerTracker });
+  const leaderContact = new LeaderContact(context, {
+    ownedShards,
+    owners,
+    leaders,
+    memberships,
+    peerTracker,
+    links,
+    requests,
+    processRequests,
+  });
   const elections = new Elections(context, {
     ownedShards,
     workQueue,
@@ -78,6 +92,7 @@ export function buildConsensus(
   const strongCommands = new StrongCommands(context, {
     ownedShards,
     leaders,
+    leaderContact,
     requests,
     memberships,
     decider,
@@ -89,6 +104,7 @@ export function buildConsensus(
     ownedShards,
     owners,
     leaders,
+    leaderContact,
     strongCommands,
     requests,
     processRequests,
@@ -112,5 +128,15 @@ export function buildConsensus(
       await Promise.all([elections.stop(), leaderReturn.stop()]);
     },
   };
-  return { memberships, leaders, majority, typeMover, strongCommands, strongReadRpc, handlers, runnable };
+  return {
+    memberships,
+    leaders,
+    majority,
+    leaderContact,
+    typeMover,
+    strongCommands,
+    strongReadRpc,
+    handlers,
+    runnable,
+  };
 }

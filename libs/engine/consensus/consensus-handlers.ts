@@ -18,7 +18,7 @@ import type { TypeMover } from './type-mover.js';
 
 export interface ConsensusHandlersParts {
   readonly elections: Elections;
-  readonly leaders: Pick<LeaderTracker, 'leaderOf' | 'needsLeader' | 'hasLeaderWithMajority'>;
+  readonly leaders: Pick<LeaderTracker, 'statusOf'>;
   readonly memberships: Pick<KnownMemberships, 'membershipShard'>;
   readonly strongCommands: Pick<StrongCommands, 'confirm' | 'serveCommand'>;
   readonly strongReadRpc: Pick<StrongReadRpc, 'serve'>;
@@ -44,14 +44,7 @@ export function consensusHandlers(
         return { kind: 'confirmed', promised: await strongCommands.confirm(state), actor };
       },
     },
-    status: {
-      execute(_request, state) {
-        const { consensus, decided } = state.strong;
-        const leader = leaders.leaderOf(state);
-        const isLeaderless = leaders.needsLeader(state) && !leaders.hasLeaderWithMajority(state);
-        return { kind: 'status', promised: consensus.promised, decided: decided.epoch, leader, isLeaderless };
-      },
-    },
+    status: { execute: (_request, state) => leaders.statusOf(state) },
     campaign: {
       action: ({ shard }) => ({ action: 'HandOver', target: { shard, to: region } }),
       authorize({ stopped }) {

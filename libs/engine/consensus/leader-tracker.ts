@@ -41,7 +41,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import { sendNotification } from '../protocol/send-notification.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { KnownMemberships } from './known-memberships.js';
-import type { NotificationOf } from '../protocol/messages.js';
+import type { NotificationOf, ResponseTo } from '../protocol/messages.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { UndecidedEvent } from '../shard/strong-shard.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -255,6 +255,21 @@ export class LeaderTracker {
   silenceMillis(state: ShardState): number {
     const tracked = this.tracked.get(state.shard);
     return !tracked || state.strong.isLeader(this.ownActor) ? 0 : this.now - tracked.heartbeatAtMillis;
+  }
+
+  statusOf(state: ShardState): ResponseTo<'status'> {
+    const { consensus, decided } = state.strong;
+    const leader = this.leaderOf(state);
+    const hasLeader = this.hasLeaderWithMajority(state);
+    return {
+      kind: 'status',
+      promised: consensus.promised,
+      decided: decided.epoch,
+      leader,
+      isLeaderless: this.needsLeader(state) && !hasLeader,
+      ...(hasLeader &&
+        this.isInContact(state) && { leaderSilenceMillis: Math.ceil(this.silenceMillis(state)) }),
+    };
   }
 
   ackOf({ strong, cursors }: ShardState): Ack {

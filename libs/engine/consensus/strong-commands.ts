@@ -35,6 +35,7 @@ import { isCheck } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import { SingleFlight } from '../runtime/single-flight.js';
+import { isLeaderCutOff, unreachableLeader, type LeaderContact } from './leader-contact.js';
 import type { LeaderTracker } from './leader-tracker.js';
 import type { KnownMemberships } from './known-memberships.js';
 import type { FoundValues, ShardRead } from '../protocol/messages.js';
@@ -46,6 +47,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface StrongCommandsParts {
   readonly ownedShards: OwnedShards;
   readonly leaders: LeaderTracker;
+  readonly leaderContact: LeaderContact;
   readonly requests: PeerRequests;
   readonly memberships: KnownMemberships;
   readonly decider: CommandDecider;
@@ -92,9 +94,11 @@ export class StrongCommands {
    * @throws OperatingError not_leader, no_majority, deadline_exceeded (the command may still take effect), …
    */
   async submit(shard: number, command: PreparedCommand, deadlineMillis: number): Promise<DecidedCommand> {
-    const { requests } = this.parts;
+    const { requests, leaderContact } = this.parts;
     const leader = this.leaderOf(shard);
     if (leader === this.ownRegion) return this.decide(this.stateOf(shard), command, deadlineMillis);
+    if (leaderContact.isInDoubt(leader))
+      await leaderContact.check(shard, leader, deadlineMillis - answerMillis);
     const waitMillis = this.requestMillis(deadlineMillis, leader);
     const request = { kind: 'command', shard, command, waitMillis } as const;
     try {
@@ -122,11 +126,11 @@ export class StrongCommands {
    * election. `undefined`: the error is final.
    */
   waitForLeader(
-    { code }: OperatingError,
+    error: OperatingError,
     shards: readonly number[],
     leftMillis: number,
   ): Promise<unknown> | undefined {
-    if (!leaderErrors.has(code)) return undefined;
+    if (!leaderErrors.has(error.code) || isLeaderCutOff(error)) return undefined;
     const { clock, progress } = this.context;
     const { leaders, ownedShards } = this.parts;
     const states = shards.flatMap((shard) => ownedShards.stateOf(shard) ?? []);
@@ -523,11 +527,6 @@ function notOwner(): OperatingError {
 
 function notLeader(): OperatingError {
   return new OperatingError('not_leader', 'no region is known to lead the shard');
-}
-
-export function unreachableLeader(leader: string, cause?: unknown): OperatingError {
-  const detail = `region ${leader}, which leads the shard, cannot be reached in time`;
-  return new OperatingError('not_leader', detail, { cause });
 }
 
 function noMajority(): OperatingError {

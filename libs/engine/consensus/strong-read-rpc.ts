@@ -26,7 +26,8 @@ import type { ProcessRequests } from '../protocol/process-requests.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
 import { typeNamed, type CommittedValue } from '../shard/committed-entities.js';
-import { answerMillis, unreachableLeader, type StrongCommands } from './strong-commands.js';
+import { answerMillis, type StrongCommands } from './strong-commands.js';
+import { isLeaderCutOff, unreachableLeader, type LeaderContact } from './leader-contact.js';
 import type { LeaderTracker } from './leader-tracker.js';
 import { ResponseRoom } from './response-room.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -35,6 +36,7 @@ export interface StrongReadRpcParts {
   readonly ownedShards: OwnedShards;
   readonly owners: ShardOwners;
   readonly leaders: LeaderTracker;
+  readonly leaderContact: LeaderContact;
   readonly strongCommands: StrongCommands;
   readonly requests: PeerRequests;
   readonly processRequests: ProcessRequests;
@@ -184,7 +186,9 @@ export class StrongReadRpc {
       const errors = results.flatMap((result) => (result.kind === 'failed' ? [result.error] : []));
       // A partial result is progress, and `read` requests the rest again. A final error fails the whole read.
       const error =
-        errors.find(({ retryable }) => !retryable) ?? (found.length === 0 ? errors[0] : undefined);
+        errors.find(({ retryable }) => !retryable) ??
+        errors.find(isLeaderCutOff) ??
+        (found.length === 0 ? errors[0] : undefined);
       if (error) throw error;
       return found;
     };
@@ -254,7 +258,14 @@ export class StrongReadRpc {
     { deadlineMillis, patience }: Attempt,
   ): Promise<readonly ShardValues[]> {
     const { clock } = this.context;
-    const { requests } = this.parts;
+    const { requests, leaderContact } = this.parts;
+    try {
+      // One shard is enough to probe the link.
+      if (reads[0] && leaderContact.isInDoubt(region))
+        await leaderContact.check(reads[0].shard, region, deadlineMillis - answerMillis);
+    } catch (error) {
+      return failed(reads, error);
+    }
     const nowMillis = clock.monotonicMillis();
     const millisMax = Math.min(deadlineMillis - nowMillis - answerMillis, patience.millisMax);
     const late = (): OperatingError => {

@@ -62,7 +62,7 @@ export interface EscrowTransfersParts {
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly stable: (shard: number) => VersionVector;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchEvent'>;
-  readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
+  readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'withoutContactMillis'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
 }
 
@@ -84,6 +84,7 @@ interface Shortage {
 }
 
 const sides = ['spend', 'increment'] as const;
+const noResponse = 'no response';
 const pollMillis = 50;
 /** How long a command waits for escrow before it is decided again. */
 const decideAgainMillis = 250;
@@ -108,8 +109,9 @@ const prefetchDivisor = 4;
 const sharePausesMax = 10_000;
 
 /**
- * Requests escrow of bounded counters from other regions, the one with the highest balance first. One round of requests
- * serves all waiting commands of a counter. When a region runs low, it requests more before a command has to wait.
+ * Requests escrow of bounded counters from other regions, the one with the highest balance first, and those without
+ * contact last. One round of requests serves all waiting commands of a counter. When a region runs low, it requests more
+ * before a command has to wait.
  */
 export class EscrowTransfers {
   private readonly shortages = new Map<string, Shortage>();
@@ -187,7 +189,7 @@ export class EscrowTransfers {
           return { isExhausted: false, results: '' };
         }
         // The initial units of a counter are in no balance until a region claims them, which the round does.
-        if (!supply.isUnclaimed && this.withinReach(supply) < need.amount)
+        if (!supply.isUnclaimed && this.withinReach(supply, shortage) < need.amount)
           return { isExhausted: true, results: describeResults(shortage, supply) };
         const isOver =
           leftMillis <= 0 || (shortage.round === undefined && clock.monotonicMillis() >= decideAgainAt);
@@ -204,9 +206,17 @@ export class EscrowTransfers {
   }
 
   /** The units of this region plus those of all regions that it can reach. */
-  private withinReach({ own, others }: EscrowSupply): number {
+  private withinReach({ own, others }: EscrowSupply, { results }: Shortage): number {
     const silent = this.silentRegions();
-    return others.reduce((sum, { region, balance }) => sum + (silent.includes(region) ? 0 : balance), own);
+    // Echoes also stop while this region sends no heartbeats. So a region that is not silent gets one request.
+    const isLost = (region: string): boolean =>
+      silent.includes(region) || (!this.isInContact(region) && results.get(region) === noResponse);
+    return others.reduce((sum, { region, balance }) => sum + (isLost(region) ? 0 : balance), own);
+  }
+
+  /** Whether heartbeats pass in both directions. Otherwise a request probably waits for its timeout. */
+  private isInContact(region: string): boolean {
+    return this.parts.peerTracker.withoutContactMillis(region) <= silenceMillisMax;
   }
 
   /** The regions without recent heartbeats. They may have units of which this region does not know. */
@@ -495,7 +505,8 @@ export class EscrowTransfers {
       if (supply.isUnclaimed && needed > 0) return this.claimInitialEscrow(wanted);
       const need = Math.max(0, needed - supply.usable);
       const share = isDrained ? 0 : this.fairShare(supply) - supply.own;
-      const next = supply.others.find(({ region }) => !requested.has(region));
+      const left = supply.others.filter(({ region }) => !requested.has(region));
+      const next = left.find(({ region }) => this.isInContact(region)) ?? left[0];
       if (next === undefined || (need === 0 && (!isForShare || share <= 0))) return;
       requested.add(next.region);
       const want = need > 0 ? Math.max(need, share) : Math.min(share, this.surplusOf(next, supply));
@@ -508,7 +519,7 @@ export class EscrowTransfers {
    * two regions could request the same units in turns.
    */
   private surplusOf({ region, balance, usable }: HeldEscrow, supply: EscrowSupply): number {
-    if (this.silentRegions().includes(region)) return 0;
+    if (!this.isInContact(region)) return 0;
     return Math.min(Math.floor(usable / 2), balance - this.fairShare(supply));
   }
 
@@ -539,7 +550,7 @@ export class EscrowTransfers {
       await this.waitUntilStored(shard, response.dot);
     } catch (error) {
       if (!(error instanceof PeerUnavailable)) throw error;
-      shortage.results.set(region, 'no response');
+      shortage.results.set(region, noResponse);
       telemetry.count('escrow_requests_total', { from: region, result: 'none' });
     }
   }

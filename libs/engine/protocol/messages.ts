@@ -221,7 +221,16 @@ export const requestRows = {
   status: request({
     senders: 'peers',
     fields: { shard },
-    response: { status: { promised: epoch, decided: epoch, leader: orNull(region), isLeaderless: flag } },
+    /** `leaderSilenceMillis`: the time since the last heartbeat of `leader`. Absent unless that is an active leader with a majority. */
+    response: {
+      status: {
+        promised: epoch,
+        decided: epoch,
+        leader: orNull(region),
+        isLeaderless: flag,
+        leaderSilenceMillis: optional(count()),
+      },
+    },
   }),
   /**
    * Asks the leader to pass the shard to another region. `force`: that region campaigns without waiting for the leader.

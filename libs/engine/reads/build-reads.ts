@@ -25,7 +25,7 @@ export function buildReads(
     memory: { cache, entities },
     replication: { stable, stabilityTest },
     antiEntropy: { antiEntropy, cursors, staleness },
-    consensus: { majority, strongReadRpc },
+    consensus: { majority, leaderContact, strongReadRpc },
     entityLog,
     lifecycle,
     requests,
@@ -68,6 +68,7 @@ export function buildReads(
     staleness,
     fresh,
     strongReads,
+    leaderContact,
   });
   return {
     sessions,

@@ -44,6 +44,8 @@ type Created = Dot & { readonly atMillis: number };
 
 interface Peer {
   receivedAtMillis: number;
+  /** The time at which the region last received a heartbeat of this process, by its echoes. */
+  reachedAtMillis: number;
   /** The actor that the region writes as, by its last heartbeat. */
   actor: Actor | undefined;
   renewals: SignedRenewals | undefined;
@@ -80,7 +82,7 @@ export class PeerTracker {
   }
 
   /** A heartbeat of a region has arrived, from itself or through another process of this region. */
-  received(heartbeat: Pick<Heartbeat, 'region' | 'actor' | 'renewals'>): void {
+  received(heartbeat: Heartbeat): void {
     this.noteActor(heartbeat);
     const peer = this.peer(heartbeat.region);
     if (this.loggedAsLost.delete(heartbeat.region)) {
@@ -91,6 +93,8 @@ export class PeerTracker {
       this.context.telemetry.log('info', 'contact with a region is restored', details);
     }
     peer.receivedAtMillis = this.context.clock.monotonicMillis();
+    const reachedAtMillis = peer.receivedAtMillis - this.echoDelayMillis(heartbeat);
+    peer.reachedAtMillis = Math.max(peer.reachedAtMillis, reachedAtMillis);
     const { renewals } = heartbeat;
     // The heartbeats of a region's processes arrive in any order, so keep the highest count of each database.
     const isLater =
@@ -111,6 +115,13 @@ export class PeerTracker {
       const details = { other: region, failure: peers.failureOf?.(region) };
       telemetry.log('warn', 'contact with a region is lost: it sends no heartbeats', details);
     }
+  }
+
+  /** For how long the sender had received nothing from this process. Without an echo, that is the time since it started. */
+  private echoDelayMillis({ echoes, number }: Heartbeat): number {
+    const { identity, processId, timing } = this.context;
+    const echo = echoes.find(({ region, process }) => region === identity.region && process === processId);
+    return echo?.delayMillis ?? number * timing.heartbeatMillis;
   }
 
   /**
@@ -255,6 +266,15 @@ export class PeerTracker {
     return this.context.clock.monotonicMillis() - receivedAt;
   }
 
+  /**
+   * Time since heartbeats last went to a region and came back, or since this process started. Unlike `silentMillis`, it also
+   * grows while only the direction to that region is cut.
+   */
+  withoutContactMillis(region: string): number {
+    const reachedAt = Math.max(this.startedMillis, this.peers.get(region)?.reachedAtMillis ?? -Infinity);
+    return this.context.clock.monotonicMillis() - reachedAt;
+  }
+
   /** Time since the last heartbeat of a region, in whole milliseconds; `null` before the first one. */
   lastHeartbeatMillisAgo(region: string): number | null {
     const receivedAt = this.peers.get(region)?.receivedAtMillis ?? -Infinity;
@@ -277,6 +297,7 @@ export class PeerTracker {
     if (!peer) {
       peer = {
         receivedAtMillis: -Infinity,
+        reachedAtMillis: -Infinity,
         actor: undefined,
         renewals: undefined,
         renewedAtMillis: -Infinity,

@@ -15,6 +15,7 @@
 import { modeOf, type Consistency } from '@atoll/core/consensus/type-moves.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import { isLeaderCutOff } from '../consensus/leader-contact.js';
 import type { MajorityContact, MajorityWait } from '../consensus/majority-contact.js';
 import { answerMillis, type StrongCommands } from '../consensus/strong-commands.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
@@ -145,6 +146,7 @@ export class CommandRouter {
     let destination: Destination = 'owner';
     const lastAttemptAtMillis = routed.deadlineMillis - lastAttemptMillis;
     let isInDoubt = false;
+    let hasOwnerMoved = false;
     const attempt = async (isFirst: boolean): Promise<DecidedCommand> => {
       try {
         destination = this.destinationOf(routed);
@@ -154,6 +156,7 @@ export class CommandRouter {
         );
       } catch (error) {
         isInDoubt ||= isUnanswered(error);
+        hasOwnerMoved ||= error instanceof OperatingError && error.code === 'owner_moved';
         throw error;
       }
     };
@@ -167,7 +170,11 @@ export class CommandRouter {
             : undefined,
       });
     } catch (error) {
-      if (!isInDoubt || !(error instanceof OperatingError)) throw error;
+      if (!(error instanceof OperatingError)) throw error;
+      // This error says that the command was never sent. An owner that has lost the shard may have stored it as the leader.
+      // `mayBeStored` would give `unavailable`, and the client would move all its calls to another region.
+      if (isLeaderCutOff(error) && (isInDoubt || hasOwnerMoved)) throw unanswered();
+      if (!isInDoubt) throw error;
       // The process that has forwarded the command tries the new owner, and must know that the outcome is open.
       if (routed.isForwarded && error.code === 'owner_moved') throw unanswered();
       // An attempt got no answer, and may still be stored, although a later one was rejected. An error that leaves this open, such

@@ -96,8 +96,9 @@ export class EntitySync {
     if (denied !== undefined) return { denied };
     try {
       const call = { operation: 'sync', type: this.entity.type, traceparent: this.traceparent };
+      const leadersOf = this.request.changes.length > 0 ? this.entity.type : undefined;
       return await traceCall(call, () =>
-        this.context.failover.call((region, signal) => this.attempt(region, signal)),
+        this.context.failover.call((region, signal) => this.attempt(region, signal), { leadersOf }),
       );
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;

@@ -292,6 +292,18 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
     const changes = [{ ...account('a'), ...view }];
     await send('Transact', { body: { changes }, headers: { ...headers, 'idempotency-key': 'partly' } });
   },
+  async not_leader(send) {
+    const { dot } = await prepare('ChangeEntity', { path: account('a'), body: view });
+    const path = { shard: String(parseDot(dot)?.shard) };
+    await prepare('HandOver', { path, body: { to: 'eu', dryRun: false } });
+    servers.cut();
+    const read = { path: account('a'), headers: strongly };
+    await expect.poll(() => sendOverHttp(us.base, 'GetEntity', read)).toHaveProperty('body.leader');
+    await send('GetEntity', read);
+    servers.heal();
+    await expect.poll(() => sendOverHttp(us.base, 'GetEntity', read)).toHaveProperty('body.value');
+    await prepare('HandOver', { path, body: { to: 'us', dryRun: false } });
+  },
   async no_majority(send) {
     servers.links.isolate('us', ['eu', 'ap']);
     const read = { path: account('a'), headers: { ...strongly, 'atoll-max-wait': '0' } };

@@ -13,6 +13,7 @@ import {
   type WriteOutcome,
 } from '@atoll/engine/ports/commands.js';
 import type { EntityQuery } from '@atoll/engine/queries/check-query.js';
+import { isLeaderCutOff } from '@atoll/engine/consensus/leader-contact.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
@@ -258,7 +259,7 @@ export class Client {
     if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
     if (response === undefined || response instanceof OperatingError) {
       this.rejected(`${mutationId} in ${region}`, response, command.session);
-      sent.isInDoubt ||= response === undefined || response.retryable;
+      sent.isInDoubt ||= response === undefined || (response.retryable && !isLeaderCutOff(response));
       return response?.retryable === false;
     }
     acknowledge(response, acks);
@@ -449,6 +450,7 @@ export class Client {
     const code = rejection?.code ?? 'no response';
     this.world.note(`rejected: ${what}: ${code}`);
     this.world.tally(code);
+    if (rejection && isLeaderCutOff(rejection)) this.world.tally('leader cut off');
     if (rejection)
       this.world.observer.textReceived(JSON.stringify([rejection.message, rejection.properties]));
     if (code === 'session_lost_writes' && sent === this.session)

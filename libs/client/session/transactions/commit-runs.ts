@@ -66,12 +66,17 @@ async function sendRun(
   { partitionKey, mutationId, options: { note, ...options }, isConflictAt = isPathOfRead }: Runs,
   run: Run,
 ): Promise<TransactionResult | AtollError> {
-  const send = (changes: readonly EncodedChange[], sent: Omit<TransactionRun, 'partitionKey'>) =>
-    context.write(changes, { ...options, isIndependent: changes.length === 0 }, (region, call) =>
-      region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
-    );
   const { reads } = run;
   const { changes = [], result = '' } = 'error' in run ? {} : run;
+  // A run without changes needs the leader too.
+  const writtenTypes = [(changes[0] ?? reads[0])?.type ?? ''];
+  const send = (changes: readonly EncodedChange[], sent: Omit<TransactionRun, 'partitionKey'>) =>
+    context.write(
+      changes,
+      { ...options, writtenTypes, isIndependent: changes.length === 0 },
+      (region, call) =>
+        region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
+    );
   try {
     return await send(changes, { reads, result });
   } catch (error) {

@@ -1,0 +1,210 @@
+/**
+ * Detects a leader that works, but that this region cannot reach. If only the link between eu and the leader us is cut,
+ * eu still counts a majority with ap, and ap prevents an election. Each request of eu would wait for its deadline.
+ *
+ * A dead leader looks the same to eu, and then the request must wait for the election. A probe tells the two apart:
+ *
+ *     eu ── status ──► us     no response, within a round trip and the time of another heartbeat
+ *     eu ── status ──► ap     "us leads, and its last heartbeat arrived 100 ms ago"
+ *
+ * So us was alive after it should have responded. The request then fails at once, and the client uses another region.
+ * An older report would prove nothing, because us may have died since. A probe changes no state, and safety does not
+ * depend on it (PROTOCOL §8).
+ */
+import { OperatingError } from '@atoll/core/errors.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
+import { PeerUnavailable } from '../ports/peers.js';
+import type { ResponseTo } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
+import { isTransient } from '../runtime/errors.js';
+import type { LinkDelays } from '../runtime/link-delays.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { withTimeout } from '../runtime/with-timeout.js';
+import type { KnownMemberships } from './known-memberships.js';
+import type { LeaderTracker } from './leader-tracker.js';
+
+export interface LeaderContactParts {
+  readonly ownedShards: OwnedShards;
+  readonly owners: Pick<ShardOwners, 'addressOf'>;
+  readonly leaders: Pick<LeaderTracker, 'leaderOf' | 'statusOf'>;
+  readonly memberships: KnownMemberships;
+  readonly peerTracker: Pick<PeerTracker, 'withoutContactMillis'>;
+  readonly links: Pick<LinkDelays, 'roundTripMillis'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
+  readonly processRequests: Pick<ProcessRequests, 'send'>;
+}
+
+/** `silent`: the leader has not responded, and may be dead. `cut-off`: it has not responded, and is alive. */
+type ProbeResult = 'reachable' | 'silent' | 'cut-off';
+
+interface Probe {
+  readonly leader: string;
+  result?: ProbeResult;
+  readonly ended: Promise<unknown>;
+}
+
+type Status = ResponseTo<'status'>;
+
+/** A leader that works sends a heartbeat within this many intervals, also if it is a little late. */
+const heartbeatsPerProbe = 1.5;
+
+/** Checks that the leader of a shard can be reached, before a request waits for it. */
+export class LeaderContact {
+  /** The running probe of each shard. All requests share it. */
+  private readonly probes = new Map<number, Probe>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: LeaderContactParts,
+  ) {}
+
+  /** Whether heartbeats have stopped in one of the two directions. Only then do requests to the region need `check`. */
+  isInDoubt(region: string): boolean {
+    const { identity, timing } = this.context;
+    if (region === identity.region) return false;
+    return this.parts.peerTracker.withoutContactMillis(region) > timing.electionMillis;
+  }
+
+  /**
+   * Resolves if the leader responds to a probe. Called by the owner of the shard.
+   *
+   * @throws OperatingError not_leader. It is final if `isLeaderCutOff`
+   */
+  async check(shard: number, leader: string, deadlineMillis: number): Promise<void> {
+    const { ownedShards, leaders } = this.parts;
+    const hasOtherLeader = (): boolean => {
+      const state = ownedShards.stateOf(shard);
+      return !state || leaders.leaderOf(state) !== leader;
+    };
+    const result = await this.waitForProbe(shard, leader, { deadlineMillis, isOver: hasOtherLeader });
+    if (result === 'cut-off') throw this.cutOffError(leader);
+    if (result !== 'reachable') throw unreachableLeader(leader);
+  }
+
+  /**
+   * For a read that waits until an event is decided, which only the leader reports. Any process can call it.
+   *
+   * @throws OperatingError not_leader, only if `isLeaderCutOff`
+   */
+  async rejectIfCutOff(shard: number, deadlineMillis: number): Promise<void> {
+    if (!this.context.peers.regions.some((region) => this.isInDoubt(region))) return;
+    const leader = (await this.ownStatus(shard))?.leader;
+    if (leader === undefined || !this.isInDoubt(leader)) return;
+    const result = await this.waitForProbe(shard, leader, { deadlineMillis, isOver: () => false });
+    if (result === 'cut-off') throw this.cutOffError(leader);
+  }
+
+  /** @returns `undefined` if the wait has ended before the probe */
+  private async waitForProbe(
+    shard: number,
+    leader: string,
+    { deadlineMillis, isOver }: { readonly deadlineMillis: number; readonly isOver: () => boolean },
+  ): Promise<ProbeResult | undefined> {
+    const running = this.probes.get(shard);
+    const probe = running?.leader === leader ? running : this.startProbe(shard, leader);
+    const waiting = this.context.progress.until(() => probe.result !== undefined || isOver(), deadlineMillis);
+    // The race passes on an unexpected error of the probe.
+    await Promise.race([waiting, probe.ended]);
+    return isOver() ? undefined : probe.result;
+  }
+
+  private startProbe(shard: number, leader: string): Probe {
+    const probe: Probe = {
+      leader,
+      ended: this.probe(shard, leader)
+        .then((result) => (probe.result = result))
+        .finally(() => {
+          if (this.probes.get(shard) === probe) this.probes.delete(shard);
+          this.context.progress.notify();
+        }),
+    };
+    this.probes.set(shard, probe);
+    return probe;
+  }
+
+  private async probe(shard: number, leader: string): Promise<ProbeResult> {
+    const { clock, progress } = this.context;
+    const millisMax = this.responseMillis(leader);
+    const deadlineMillis = clock.monotonicMillis() + millisMax;
+    try {
+      await this.parts.requests.send(leader, { kind: 'status', shard }, millisMax);
+      return 'reachable';
+    } catch (error) {
+      // A rejection is a response too.
+      if (error instanceof OperatingError) return 'reachable';
+      if (!(error instanceof PeerUnavailable)) throw error;
+    }
+    // A refused connection fails at once. The voters need the whole time to miss a heartbeat of a dead leader.
+    await progress.until(() => !this.isInDoubt(leader), deadlineMillis);
+    const isAlive = this.isInDoubt(leader) && (await this.isAlive(shard, leader));
+    if (!this.isInDoubt(leader)) return 'reachable';
+    return isAlive ? 'cut-off' : 'silent';
+  }
+
+  /** Whether this region or another voter has received a heartbeat of the leader during the probe. */
+  private async isAlive(shard: number, leader: string): Promise<boolean> {
+    const { memberships, requests } = this.parts;
+    const confirms = (status: Status | undefined): boolean =>
+      status?.leader === leader && (status.leaderSilenceMillis ?? Infinity) < this.heartbeatMillisMax;
+    if (confirms(await this.ownStatus(shard))) return true;
+    const others = this.context.peers.regions.filter(
+      (region) => region !== leader && memberships.latest.voters.includes(region),
+    );
+    const confirmations = others.map(async (region) => {
+      const status = await requests.send(region, { kind: 'status', shard }, this.responseMillis(region));
+      if (!confirms(status)) throw new PeerUnavailable(`${region} receives no heartbeats of ${leader}`);
+      return true;
+    });
+    return Promise.any(confirmations).catch(({ errors }: AggregateError) => {
+      for (const error of errors) if (!isTransient(error)) throw error;
+      return false;
+    });
+  }
+
+  /** The status of the shard at its owner in this region; `undefined` if that process does not respond. */
+  private async ownStatus(shard: number): Promise<Status | undefined> {
+    const { clock } = this.context;
+    const { ownedShards, owners, leaders, processRequests } = this.parts;
+    const state = ownedShards.stateOf(shard);
+    if (state) return leaders.statusOf(state);
+    try {
+      const request = { kind: 'status', shard } as const;
+      const sent = processRequests.send(owners.addressOf(shard), { kind: 'request', request });
+      const response = await withTimeout(clock, sent, {
+        deadlineMillis: clock.monotonicMillis() + this.heartbeatMillisMax,
+        late: () => new OperatingError('owner_moved', 'the process that owns the shard does not respond'),
+      });
+      return response.kind === 'status' ? response : undefined;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return undefined;
+    }
+  }
+
+  private responseMillis(region: string): number {
+    return Math.ceil(this.parts.links.roundTripMillis(region) + this.heartbeatMillisMax);
+  }
+
+  private get heartbeatMillisMax(): number {
+    return heartbeatsPerProbe * this.context.timing.heartbeatMillis;
+  }
+
+  private cutOffError(leader: string): OperatingError {
+    const { region } = this.context.identity;
+    const detail = `${region} cannot reach ${leader}, which leads the shard and still runs; send the request to another region`;
+    return new OperatingError('not_leader', detail, { properties: { leader } });
+  }
+}
+
+/** Whether the leader works and cannot be reached from this region. No election will change that, so a retry here is useless. */
+export function isLeaderCutOff({ code, properties }: OperatingError): boolean {
+  return code === 'not_leader' && 'leader' in properties;
+}
+
+export function unreachableLeader(leader: string, cause?: unknown): OperatingError {
+  const detail = `region ${leader}, which leads the shard, cannot be reached in time`;
+  return new OperatingError('not_leader', detail, { cause });
+}
