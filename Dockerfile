@@ -41,6 +41,7 @@ FROM debian:bookworm-slim
 COPY --from=tools /opt/node /opt/node
 ENV PATH=/opt/node/bin:$PATH \
   NODE_ENV=production \
+  UV_THREADPOOL_SIZE=64 \
   ATOLL_HTTP=0.0.0.0:7410 \
   ATOLL_GRPC=0.0.0.0:7420
 EXPOSE 7410 7420

@@ -1,5 +1,5 @@
 import { CommanderError } from 'commander';
-import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
+import { exitNow, exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { buildCli, type CliOptions } from './cli.js';
 import { exitCodes } from './terminal/exit.js';
 import { findCliName } from './terminal/find-cli-name.js';
@@ -40,7 +40,7 @@ function handleSignals(): () => number | undefined {
   ] as const) {
     process.on(name, () => {
       exitCode ??= 128 + number;
-      if (process.listenerCount(name) === 1) process.exit(exitCode);
+      if (process.listenerCount(name) === 1) exitNow(exitCode);
     });
   }
   return () => exitCode;

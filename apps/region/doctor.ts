@@ -3,6 +3,7 @@
 import { parseArgs } from 'node:util';
 import { checkDeployment, formatResults } from './checks/check-deployment.js';
 import { exitWhenWritten } from './exit-when-written.js';
+import { replaceLookups } from './host-lookups.js';
 
 /** The checks have shorter limits of their own. This limit ends what has none, such as a schema that never loads. */
 const millisMax = 60_000;
@@ -26,6 +27,7 @@ async function readFlags(): Promise<{ readonly settings?: string; readonly outpu
 
 const { settings, output } = await readFlags();
 setTimeout(() => void exitWith(1, `the checks did not end within ${millisMax / 1000} s`), millisMax);
+replaceLookups();
 const checks = await checkDeployment(process.env, settings);
 const healthy = checks.every(({ result }) => result !== 'failed');
 process.stdout.write(

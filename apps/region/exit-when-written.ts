@@ -6,6 +6,20 @@
  */
 export async function exitWhenWritten(exitCode: number): Promise<never> {
   await Promise.all([process.stdout, process.stderr].map(allWritten));
+  exitNow(exitCode);
+}
+
+/**
+ * `process.exit` waits for the threads of Node, and the lookup of a host name can hold one for a minute. Replacing the program
+ * ends them at once. Windows cannot do that.
+ */
+export function exitNow(exitCode: number): never {
+  const { execPath, env, platform } = process;
+  if (platform !== 'win32' && process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap')) {
+    const command = [execPath, '--eval', `process.exitCode = ${exitCode}`];
+    // As the last listener, so that the others still run.
+    process.once('exit', () => process.execve?.(execPath, command, { ...env, NODE_OPTIONS: '' }));
+  }
   process.exit(exitCode);
 }
 

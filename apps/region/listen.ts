@@ -3,6 +3,7 @@ import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import { formatEndpoint } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { GrpcServer } from './grpc/grpc-server.js';
+import { awaitListenAddresses } from './host-lookups.js';
 
 /** Connections that the kernel keeps until they are accepted. It drops further ones, and their clients wait a second or more. */
 const connectionBacklog = 4_096;
@@ -14,6 +15,7 @@ export async function listen(
   engine: CustomTransportStrategy,
 ): Promise<void> {
   try {
+    await awaitListenAddresses([http.host, grpc.host]);
     app.connectMicroservice(app.get(GrpcServer).options(formatEndpoint(grpc)));
     app.connectMicroservice({ strategy: engine });
     await app.init();

@@ -2,12 +2,15 @@ import { enableCompileCache, flushCompileCache } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { threadPoolSize } from '@atoll/api/host-names.js';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { missingCollectorOptions } from './config/collector-options.js';
 import { givenNodeOptions, heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
-import { exitWhenWritten } from './exit-when-written.js';
+import { threadPoolSizeMin } from './config/thread-pool.js';
+import { exitNow, exitWhenWritten } from './exit-when-written.js';
+import { replaceLookups } from './host-lookups.js';
 import { nameSourcesInStacks } from './name-sources-in-stacks.js';
 import { exitOnUnexpectedError, packageVersion } from './program.js';
 import type { RunningRegion } from './start-region.js';
@@ -43,8 +46,8 @@ function settingsFile(): string | undefined {
 
 async function run(): Promise<void> {
   const settings = await readSettings(process.env, settingsFile());
-  const nodeOptions = [...collectorOptionsToAdd(), ...heapOptions(settings, memoryBounds())];
-  if (nodeOptions.length > 0) replaceProcess(nodeOptions);
+  tuneProcess(settings);
+  replaceLookups();
   const log = createJsonLog({
     level: settings.logLevel,
     common: { region: settings.region, pid: process.pid },
@@ -93,16 +96,23 @@ async function startAgain(region: RunningRegion, reason: string, log: Log): Prom
 }
 
 /**
+ * Starts the process again if options of Node or threads are missing, because both are fixed at the start.
+ *
  * Windows cannot replace a process, and a new process would lose the IPC channel of a process manager. In both cases, the process runs
- * without the options.
+ * without the options for the collector and with the threads that it has.
  */
-function collectorOptionsToAdd(): readonly string[] {
-  return process.platform === 'win32' || process.connected ? [] : missingCollectorOptions(givenNodeOptions());
+function tuneProcess(settings: Settings): void {
+  const isReplaceable = process.platform !== 'win32' && !process.connected;
+  const collectorOptions = isReplaceable ? missingCollectorOptions(givenNodeOptions()) : [];
+  const nodeOptions = [...collectorOptions, ...heapOptions(settings, memoryBounds())];
+  if (nodeOptions.length > 0 || (isReplaceable && threadPoolSize() < threadPoolSizeMin))
+    replaceProcess(nodeOptions);
 }
 
-/** Runs this program again, with the same process id and with further options of Node. */
+/** Runs this program again, with the same process id, enough threads and further options of Node. */
 function replaceProcess(nodeOptions: readonly string[]): void {
-  const { execPath, execArgv, argv, env } = process;
+  const { execPath, execArgv, argv } = process;
+  const env = { ...process.env, UV_THREADPOOL_SIZE: String(Math.max(threadPoolSize(), threadPoolSizeMin)) };
   process.execve?.(execPath, [execPath, ...execArgv, ...nodeOptions, ...argv.slice(1)], env);
 }
 
@@ -130,7 +140,7 @@ async function announceWhenReady(region: RunningRegion, settings: Settings, log:
 async function stopInTime(region: RunningRegion, log: Log): Promise<void> {
   setTimeout(() => {
     log('warn', 'stopping took too long; the process exits now');
-    process.exit(1);
+    exitNow(1);
   }, stopMillisMax);
   await region.stop();
   await exitWhenWritten(0);

@@ -75,6 +75,8 @@ const constants: Readonly<Record<string, string>> = {
   'Remembered damaged entities': 'engine/entity-log/faulty-entities rememberedFaultsMax',
   'Damaged entities in the status': 'engine/entity-log/faulty-entities faultyEntitiesMax',
   'Events of one repair': 'engine/verification/repair restoredMax',
+  'Remembered host names': 'api/host-names namesMax',
+  "Use of a name's last address": 'api/host-names oldAddressMillisMax',
 };
 
 const units: Readonly<Record<string, number>> = {

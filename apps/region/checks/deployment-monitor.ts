@@ -5,6 +5,7 @@ import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { OpenSnapshots, snapshotProblem } from '@atoll/adapters/postgres/requirements/open-snapshots.js';
 import { LatestSettings, ProcessHost } from '../config/settings.module.js';
+import { hostNameProblems } from '../host-lookups.js';
 import { Engine, RegionEventLog, RegionTelemetry, StartSettings } from '../injection-tokens.js';
 import { PeerKeys } from '../replication/peer-keys.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
@@ -41,6 +42,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
     void this.restartWithoutDatabase();
     void this.repeat('postgres', () => jobs.attempt('Postgres check', () => this.log.findProblems()));
     void this.repeat('snapshots', () => jobs.attempt('snapshot check', () => this.checkSnapshots()));
+    void this.repeat('host names', async () => hostNameProblems());
     void this.repeat('certificates', async () =>
       expiryProblems(
         await usedCertificates({ ...this.latest.value, certificates: this.certificates?.files }),

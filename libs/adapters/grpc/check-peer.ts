@@ -161,6 +161,12 @@ function rejectionOf(
 async function probe({ certificates }: Caller, region: string, address: string): Promise<Cause> {
   const found = await handshake(address, certificateNameOf(region), certificates);
   const sameTls = `set ATOLL_TLS in all regions or in none, and name the gRPC port of ${region} in ATOLL_PEERS`;
+  if (found.kind === 'unresolved')
+    return {
+      problem: `cannot be reached: ${found.reason}`,
+      remedy: 'check the DNS record and the name servers of this host name, and its spelling in ATOLL_PEERS',
+      isSilent: true,
+    };
   if (found.kind === 'tls' && !certificates)
     return { problem: 'uses TLS, and this region does not', remedy: sameTls };
   if (found.kind === 'plain' && certificates)
@@ -184,7 +190,7 @@ type Handshake =
   /** `distrust`: why the certificate of the server is not valid. */
   | { readonly kind: 'tls'; readonly distrust: string | undefined }
   | { readonly kind: 'plain' }
-  | { readonly kind: 'none'; readonly reason: string };
+  | { readonly kind: 'none' | 'unresolved'; readonly reason: string };
 
 /** Begins TLS, whatever the settings say, and sends nothing after the handshake. */
 function handshake(
@@ -207,11 +213,11 @@ function handshake(
     socket.once('secureConnect', () =>
       resolve({ kind: 'tls', distrust: socket.authorized ? undefined : String(socket.authorizationError) }),
     );
-    socket.on('error', ({ code, message }: NodeJS.ErrnoException) =>
-      resolve(
-        code?.startsWith('ERR_SSL_') === true ? { kind: 'plain' } : { kind: 'none', reason: code ?? message },
-      ),
-    );
+    socket.on('error', ({ code, message, syscall }: NodeJS.ErrnoException) => {
+      if (syscall === 'getaddrinfo') resolve({ kind: 'unresolved', reason: message });
+      else if (code?.startsWith('ERR_SSL_') === true) resolve({ kind: 'plain' });
+      else resolve({ kind: 'none', reason: code ?? message });
+    });
   }).finally(() => {
     clearTimeout(timer);
     socket.destroy();

@@ -122,6 +122,8 @@ export const processChannelOptions: ChannelOptions = {
   'grpc.min_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1000, // default: 2 minutes, too long after an outage
   'grpc.use_local_subchannel_pool': 1,
+  'grpc.dns_min_time_between_resolutions_ms': 1000, // default: 30 s, too long after an address has changed
+  'grpc.service_config_disable_resolution': 1, // otherwise each lookup also queries a TXT record
 };
 
 /** Options of the connection for calls to another region, which has large traffic in both directions over a slow link. */

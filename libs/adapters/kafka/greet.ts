@@ -64,7 +64,7 @@ export async function greet(address: string, tls: ClusterTls | undefined): Promi
 
 function outcomeOf(error: unknown): Outcome {
   const [code = ''] = codesOf(error);
-  if (code === 'ENOTFOUND') return { kind: 'unknown-name' };
+  if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return { kind: 'unknown-name' };
   if (code === 'ECONNRESET' || code === 'EPIPE') return { kind: 'closed' };
   if (code.includes('_ALERT_')) return { kind: 'alert' };
   return { kind: code.startsWith('ERR_SSL_') ? 'other-protocol' : 'silent' };

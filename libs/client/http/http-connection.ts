@@ -9,6 +9,7 @@ import {
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
+import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-names.js';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { linesMediaType } from '@atoll/api/shared-calls.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
@@ -96,6 +97,9 @@ export const misdirectedStatus = 421;
 /** The timeouts have room for an upload that is shorter than this on the slowest link. */
 const uploadMillisMin = 1_000;
 
+/** All clients of a process share its threads for lookups. The application's own lookups do not pass through here. */
+const hostNames = new HostNames(systemNameService());
+
 /**
  * Creates the HTTP connection to one address of a region.
  *
@@ -149,9 +153,17 @@ export function connectHttp(
     if (isHealthRequest) timeoutMillis = healthTimeout.atLeast(timeoutMillis);
     const request = { beganMillis: performance.now() };
     return new Promise((resolve, reject) => {
+      let isResolving = false;
       const outgoing = send({
         agent: useAgent ? agent : false,
         host,
+        lookup(hostName, options, callback) {
+          isResolving = true;
+          hostNames.lookupWithin(timeoutMillis)(hostName, options, (...result) => {
+            isResolving = false;
+            callback(...result);
+          });
+        },
         port: base.port,
         method: call.method,
         path: prefix + call.path,
@@ -165,12 +177,14 @@ export function connectHttp(
         const wasSent =
           outgoing.socket !== null &&
           !isUntrusted &&
+          !isResolving &&
+          !(error instanceof HostNameError) &&
           code !== 'ECONNREFUSED' &&
-          code !== 'ENOTFOUND' &&
           code !== 'EHOSTUNREACH';
         const message =
           call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
-        reject(new NoResponse(`${name}: ${message}`, wasSent, { cause: error }));
+        const cause = isResolving ? `: the host name ${host} has not resolved yet` : '';
+        reject(new NoResponse(`${name}: ${message}${cause}`, wasSent, { cause: error }));
       };
       const late = (): void => {
         const error = new Error(`no response within ${timeoutMillis} ms`);
@@ -342,7 +356,6 @@ function checkSender(
 /** The usual reasons of a failed connection, by the code of Node. */
 const causes: readonly (readonly [code: RegExp, cause: string])[] = [
   [/^ECONNREFUSED$/, 'nothing listens at this address'],
-  [/^(ENOTFOUND|EAI_AGAIN)$/, 'the host name is unknown'],
   [/^ERR_TLS_CERT_ALTNAME_INVALID$/, 'its certificate is for another host name'],
   [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, 'its certificate is not valid at this time'],
   [

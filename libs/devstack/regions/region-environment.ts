@@ -53,6 +53,8 @@ export function regionEnvironment(settings: RegionProcessSettings): Readonly<Rec
     ATOLL_GRPC: `127.0.0.1:${ports.grpc}`,
     ATOLL_CONFIG: schema,
     ATOLL_STOP_DELAY_SECONDS: '0',
+    // With fewer threads, the process would first start itself again.
+    UV_THREADPOOL_SIZE: '64',
     ...keyEnvironment(region, keys),
     ...(settings.shards === undefined ? {} : { ATOLL_SHARDS: String(settings.shards) }),
     ...settings.environment,

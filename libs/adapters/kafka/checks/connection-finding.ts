@@ -39,8 +39,10 @@ export async function connectionFinding(
     findings.find((finding) => finding !== undefined) ?? {
       cause: 'unreachable',
       severity: 'warning',
-      problem: `no broker responds at ${cluster.brokers.join(', ')}${isUnknownName ? ': the name is not known' : ''}`,
-      remedy: 'start the brokers, repair the network to them, or correct ATOLL_KAFKA',
+      problem: `no broker responds at ${cluster.brokers.join(', ')}${isUnknownName ? ': the host name does not resolve' : ''}`,
+      remedy: isUnknownName
+        ? 'check the DNS records and the name servers of the brokers, and their spelling in ATOLL_KAFKA'
+        : 'start the brokers, repair the network to them, or correct ATOLL_KAFKA',
     }
   );
 }

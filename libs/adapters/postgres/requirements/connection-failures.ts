@@ -11,6 +11,12 @@ export interface ConnectionAdvice {
 /** Poolers send one SQLSTATE for all their errors, and Node has no common code for those of TLS. So the text counts too. */
 const causes: readonly (ConnectionAdvice & { readonly code?: string; readonly text?: RegExp })[] = [
   {
+    text: /\b(ENOTFOUND|EAI_AGAIN)\b/,
+    remedy:
+      'check the DNS record and the name servers of this host name, and its spelling in ATOLL_POSTGRES_URL',
+    isLasting: false,
+  },
+  {
     code: '28P01',
     text: /authentication failed|no such user|password must be/,
     remedy: 'correct the role and its password in ATOLL_POSTGRES_URL',
