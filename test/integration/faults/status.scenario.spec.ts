@@ -56,6 +56,7 @@ it(
         await client.change(
           { type: 'post', id: 'status' },
           { operations: [{ field: 'likes', op: 'increment', by: 1 }] },
+          { mutationId: crypto.randomUUID() },
         );
         const { problems } = await client.request('GET /v1/admin/topology', {});
         expect(problems).toContainEqual(expect.objectContaining({ subject: 'Kafka of eu' }));
