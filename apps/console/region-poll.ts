@@ -1,5 +1,5 @@
 import { batch, computed, signal } from '@preact/signals';
-import { AtollError } from '@atoll/client/admin';
+import { AtollError, RequestRejected } from '@atoll/client/admin';
 import { formatError } from './format.js';
 
 /** A region that does not answer. */
@@ -8,6 +8,11 @@ export interface RegionFailure {
   readonly reason: string;
   /** Whether the region itself has responded, with an error such as a wrong token. */
   readonly isRejected: boolean;
+}
+
+/** Whether the region itself has sent this error. The server of the console sends 502 if the region does not respond. */
+export function isFromRegion(error: unknown): error is RequestRejected {
+  return error instanceof RequestRejected && error.problem.status !== 502;
 }
 
 /**
@@ -77,7 +82,7 @@ export class RegionPoll<Answer> {
       this.setFailure(region, {
         sinceMillis,
         reason: formatError(error),
-        isRejected: error.code !== 'unavailable',
+        isRejected: isFromRegion(error),
       });
     }
     this.atMillis.value = Date.now();

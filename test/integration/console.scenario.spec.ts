@@ -1067,7 +1067,7 @@ it('shows a region that has stopped with the command to run, then the events tha
   await page.goto(`${server.url}/regions`);
   await regions.replaceDatabase('ap');
   await regions.restart('ap');
-  await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
+  await page.getByText('Cause: ap is not ready').waitFor();
   await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
   expect(await tooWide(page)).toEqual([]);
   expect(await violations(page)).toEqual([]);

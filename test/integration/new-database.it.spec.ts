@@ -135,7 +135,7 @@ it.concurrent(
     expect(await views(uk)).toBe(1);
     const { code, out } = await atoll('status');
     expect(code).toBe(3);
-    expect(out).toMatch(new RegExp(`^${ca} +stopped +\\S+ +\\? +0 of \\d+ +\\? +\\?$`, 'm'));
+    expect(out).toMatch(new RegExp(`^${ca} +stopped +\\S+ +\\? +0 of \\d+ +\\? +\\? +\\S+$`, 'm'));
     expect(out).toMatch(new RegExp(`^${uk} +${ca} +\\d+ +[1-9]`, 'm'));
     await expect(readView()).rejects.toThrow(`the data may be old: region ${ca} has`);
 
@@ -473,7 +473,7 @@ it(
     expect(await health('eu')).toMatchObject({ code: 'unavailable', state: 'checking', waitsFor: ['us'] });
     expect(await atoll('status')).toMatchObject({
       code: 3,
-      out: expect.stringMatching(/checking, waits for us[^]*atoll region join eu --apply/),
+      out: expect.stringMatching(/atoll region join eu --apply[^]*^eu +checking, waits for us/m),
     });
 
     await suite.start('eu', 'kafka');

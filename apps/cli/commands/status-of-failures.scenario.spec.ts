@@ -1,4 +1,6 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { createRegionClient, handOverAll } from '@atoll/client/admin';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { sendRequest } from '@atoll/test/api/http-client.js';
@@ -85,6 +87,7 @@ it('says that only the lost region fails while the others are a majority', async
   await servers.stopRegion('eu');
   const output = await beginsWith('All requests to eu fail.');
   expect(output).toContain('Bounded reads, and writes with acks of all regions, fail in us and ap.');
+  expect(output).not.toContain('network partition');
 });
 
 it('gives one cause for a region that is cut off', async () => {
@@ -128,6 +131,38 @@ it('says that a slow leader slows the strong writes of the other regions', async
   servers.at('us').telemetry.report('test', [slow]);
   await beginsWith(
     'Writes are slow in us, and can time out. Strong writes are slow in eu and ap, and can time out.',
+  );
+});
+
+it('calls only the regions healthy that it has asked', async () => {
+  await beginsWith('us is healthy. eu and ap were not asked.', new Map([...urls].slice(0, 1)));
+});
+
+it('does not call the regions healthy while one has a warning', async () => {
+  const warning = { subject: 'escrow', severity: 'warning', problem: 'low', remedy: 'add' } as const;
+  servers.at('us').telemetry.report('test', [warning]);
+  await beginsWith('No request is known to fail.');
+});
+
+it('gives an expired certificate as the only cause of the partition that follows', async () => {
+  const error = { severity: 'error', remedy: 'renew it' } as const;
+  servers.at('eu').telemetry.report('test', [{ ...error, subject: 'certificates', problem: 'expired' }]);
+  servers.at('us').telemetry.report('test', [{ ...error, subject: 'region eu', problem: 'no handshake' }]);
+  servers.links.isolate('eu', ['us', 'ap']);
+  const output = await beginsWith(
+    'Strong writes and reads fail in eu, which has no majority. Reads can be stale in us, eu and ap.',
+  );
+  expect(messagesOf(output)).toEqual(['Cause: eu reports for certificates: expired: renew it']);
+});
+
+it('says that a region whose address does not refuse connections may only be cut off', async () => {
+  const silent = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+  onTestFinished(() => void silent.close());
+  await once(silent, 'listening');
+  servers.links.isolate('eu', ['us', 'ap']);
+  const asked = new Map(urls).set('eu', `http://127.0.0.1:${(silent.address() as AddressInfo).port}`);
+  expect(await beginsWith('All requests to eu fail.', asked)).toContain(
+    'If the cause is a network partition, services in eu can still write there.',
   );
 });
 

@@ -96,7 +96,7 @@ function withDiagnosis(answer: RunningStatus | DownStatus, diagnosis: Diagnosis)
 }
 
 /** 0 only if everything is known, and works. Warnings do not count. */
-function exitCodeFor(answers: readonly RegionStatus[], { reports, causes }: Diagnosis): number {
+function exitCodeFor(answers: readonly RegionStatus[], { reports, causes, isElecting }: Diagnosis): number {
   if (causes.some(({ runbook }) => runbook === 'atoll-fork')) return exitCodes.failedCheck;
   const running = answers.filter((answer) => answer.up);
   const failed = answers.find((answer) => !answer.up);
@@ -109,10 +109,7 @@ function exitCodeFor(answers: readonly RegionStatus[], { reports, causes }: Diag
   if (isUnfinished) return exitCodes.notConverged;
   if (running.some(({ topology }) => !topology.ready || processProblemsOf(topology).length > 0))
     return exitCodes.unreachable;
-  const isStarting = running.some(
-    ({ topology, strong }) => isConnecting(topology) || strong?.shards.some(({ leaderless }) => leaderless),
-  );
-  if (isStarting) return exitCodes.notConverged;
+  if (isElecting || running.some(({ topology }) => isConnecting(topology))) return exitCodes.notConverged;
   return causes.length > 0 ? exitCodes.failedCheck : exitCodes.ok;
 }
 

@@ -143,9 +143,13 @@ function summarise({ diagnosis, unknown }: RegionsView): {
   readonly lead: string;
 } {
   const { headline, furtherEffects, causes, reports } = diagnosis.value;
-  if (causes.length > 0) return { headline, lead: furtherEffects };
-  if (unknown.value.length > 0)
-    return { headline: `No answer yet from ${formatList(unknown.value)}`, lead: '' };
+  const awaited = unknown.value.length > 0 ? `No answer yet from ${formatList(unknown.value)}` : undefined;
+  if (causes.length > 0)
+    return {
+      headline,
+      lead: awaited === undefined ? furtherEffects : `${furtherEffects} ${awaited}.`.trim(),
+    };
+  if (awaited !== undefined) return { headline: awaited, lead: '' };
   const lead =
     reports.removed.length > 0
       ? `An operator has removed ${formatList(reports.removed)}. The others are in contact with each other.`

@@ -1,6 +1,5 @@
 import { computed, signal } from '@preact/signals';
 import {
-  AtollError,
   diagnose,
   readLastVerification,
   readLinks,
@@ -14,7 +13,7 @@ import {
   type ShardInfo,
 } from '@atoll/client/admin';
 import { clientOf } from '../cli-requests.js';
-import { RegionPoll } from '../region-poll.js';
+import { isFromRegion, RegionPoll } from '../region-poll.js';
 
 /** The last status that one region has reported. */
 export interface RegionStatus extends RunningRegion {
@@ -30,7 +29,7 @@ export interface RegionStatus extends RunningRegion {
 
 const pauseMillis = 2_000;
 /** An older status is not shown. Its region hangs, or the tab was hidden. */
-const ageMillisMax = 7_000;
+const ageMillisMax = 10_000;
 
 /** One request after another: a browser opens only six connections, and a silent region holds each one until its timeout. */
 async function readStatus(region: string): Promise<RegionStatus> {
@@ -38,14 +37,15 @@ async function readStatus(region: string): Promise<RegionStatus> {
   const topology = await readTopology(client);
   const links = await readLinks(client);
   const { recentLagMillis: lags } = await client.request('GET /v1/admin/slo', {});
-  const shards = await readShards(client).catch(ignoreFailure);
-  const strong = shards && (await readVoters(client).catch(ignoreFailure));
-  const verification = shards && (await readLastVerification(client).catch(ignoreFailure));
+  const shards = await readShards(client).catch(ignoreUnavailable);
+  const strong = shards && (await readVoters(client).catch(ignoreUnavailable));
+  const verification = shards && (await readLastVerification(client).catch(ignoreUnavailable));
   return { region, up: true, topology, links, strong, lags, shards, verification, atMillis: Date.now() };
 }
 
-function ignoreFailure(error: unknown): undefined {
-  if (error instanceof AtollError) return undefined;
+/** A region reports `unavailable` while its database does not respond. */
+function ignoreUnavailable(error: unknown): undefined {
+  if (isFromRegion(error) && error.code === 'unavailable') return undefined;
   throw error;
 }
 

@@ -169,9 +169,10 @@ export function processProblemsOf(topology: Topology): readonly HealthProblem[] 
       ? [stateOf(`process ${id} of ${region} does not respond`, 'atoll-down', reason)]
       : [stateOf(`process ${id} of ${region} is not ready`, 'atoll-not-ready', reason)];
   });
+  // The problem of a process is the cause of a wrong clock, or of shards without an owner.
+  if (faulty.length > 0) return faulty;
   const unserved = `${shards - servedShards} of ${shards} shards of ${region} have no owner that responds`;
   return [
-    ...faulty,
     ...(clock.isTrusted ? [] : [stateOf(`a process of ${region} has a wrong clock`, 'atoll-not-ready')]),
     ...(servedShards < shards ? [stateOf(unserved, 'atoll-down')] : []),
   ];

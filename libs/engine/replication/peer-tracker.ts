@@ -113,7 +113,7 @@ export class PeerTracker {
       if (silentMillis < silenceMillisMax || this.loggedAsLost.has(region)) continue;
       this.loggedAsLost.add(region);
       const details = { other: region, failure: peers.failureOf?.(region) };
-      telemetry.log('warn', 'contact with a region is lost: it sends no heartbeats', details);
+      telemetry.log('warn', 'contact with a region is lost: none of its heartbeats is accepted', details);
     }
   }
 

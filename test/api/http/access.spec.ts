@@ -75,7 +75,7 @@ describe('access', () => {
   it('tells each caller its name and role', async () => {
     for (const role of ['read', 'observe', 'write', 'admin']) {
       const { body } = await sendRequest(base, { method: 'GET', url: '/v1/caller', headers: tokenOf(role) });
-      expect(body).toEqual({ name: role, role, region: 'us' });
+      expect(body).toEqual({ name: role, role, region: 'us', deployment: 'default' });
     }
   });
 

@@ -42,21 +42,28 @@ export function findCauses(reports: RegionReports): {
   const remaining = running.map((one) => withoutSymptoms(one, reports));
   const causes = [
     ...lostRegions(reports.lost),
-    ...reports.failed.filter((one) => !reports.lost.includes(one)).map(unknownRegion),
+    ...unknownRegions(reports.failed.filter((one) => !reports.lost.includes(one))),
     ...running.filter(hasNoDatabase).map(lostDatabase),
     ...partition(reports),
     ...reports.working.filter(({ topology }) => topology.isolated).map(lostKafka),
     ...remaining.flatMap((topology) => problemsOf({ ...topology, problems: [] }, [])),
     ...sharedProblems(remaining, 'error'),
-    ...running.flatMap(({ links }) => links.flatMap(incompatibilitiesOf)),
+    ...incompatibleVersions(running),
   ];
   const warnings = [
     ...remaining.flatMap((topology) => warningsOf({ ...topology, problems: [] })),
     ...sharedProblems(remaining, 'warning'),
   ];
-  // Several regions report the same operation.
-  const distinct = [...new Map(causes.map((one) => [`${one.text}\n${one.runbook}`, one])).values()];
-  return { causes: distinct.toSorted((a, b) => urgencyOf(a) - urgencyOf(b)), warnings };
+  return { causes: merged(causes).toSorted((a, b) => urgencyOf(a) - urgencyOf(b)), warnings };
+}
+
+/** Problems with the same text become one, with a line for each distinct detail. Several regions report the same fork. */
+function merged(problems: readonly HealthProblem[]): readonly HealthProblem[] {
+  const groups = Map.groupBy(problems, ({ text, runbook }) => `${text}\n${runbook}`);
+  return [...groups.values()].flatMap((group) => {
+    const detail = [...new Set(group.flatMap((one) => one.detail ?? []))].join('\n');
+    return group.slice(0, 1).map((first) => (detail === '' ? first : { ...first, detail }));
+  });
 }
 
 function urgencyOf({ runbook }: HealthProblem): number {
@@ -77,7 +84,7 @@ function withoutSymptoms(here: RunningRegion, reports: RegionReports): Topology 
     if (part === 'Kafka of') return hasKafkaCause(other) || isLost(other) || isCutOff(other);
     if (part === 'link from') return hasKafkaCause(region) || reports.down.has(other) || isCutOff(other);
     // A check that finds a wrong certificate names the cause of a partition, and stays.
-    if (part === 'region') return isLost(other);
+    if (part === 'region') return isLost(other) || hasExpiredCertificate([region, other], reports);
     if (subject === 'outbox') return hasKafkaCause(region);
     return hasNoDatabase(here) && ['Postgres', 'background jobs', 'slow commits'].includes(subject);
   };
@@ -85,6 +92,14 @@ function withoutSymptoms(here: RunningRegion, reports: RegionReports): Topology 
   if (!hasNoDatabase(here))
     return { ...topology, problems, isolated: topology.isolated && !hasKafkaCause(region) };
   return { ...topology, problems, isolated: false, problem: null, servedShards: topology.shards };
+}
+
+function hasExpiredCertificate(regions: readonly string[], { running }: RegionReports): boolean {
+  return running.some(
+    ({ region, topology }) =>
+      regions.includes(region) &&
+      topology.problems.some(({ subject, severity }) => subject === 'certificates' && severity === 'error'),
+  );
 }
 
 /** The problems that checks have found. One that several regions report in the same words is listed once. */
@@ -95,7 +110,10 @@ function sharedProblems(
   const found = topologies.flatMap(({ region, problems }) =>
     problems.filter((one) => one.severity === severity).map((problem) => ({ region, problem })),
   );
-  const groups = Map.groupBy(found, ({ problem }) => `${problem.subject}\n${problem.problem}`);
+  const groups = Map.groupBy(
+    found,
+    ({ problem }) => `${problem.subject}\n${problem.problem}\n${problem.remedy}`,
+  );
   return [...groups.values()].flatMap((group) =>
     group.slice(0, 1).map(({ problem }) =>
       deploymentProblemOf(
@@ -113,16 +131,26 @@ function lostRegions(lost: readonly FailedRegion[]): readonly HealthProblem[] {
   return [{ text, detail, runbook: 'atoll-down', isContact: true }];
 }
 
-function unknownRegion({ region, state, error }: FailedRegion): HealthProblem {
-  if (state === 'rejected')
-    return {
-      text: `${region} rejects the request`,
-      detail: error,
-      runbook: 'atoll-deployment-problem',
-      isContact: false,
-    };
-  const text = `${region} does not respond at its address, but other regions receive its heartbeats`;
-  return { text, detail: error, runbook: 'atoll-down', isContact: true };
+/** The regions that are not lost, and yet have sent no status. A wrong token is one cause for all of them. */
+function unknownRegions(failed: readonly FailedRegion[]): readonly HealthProblem[] {
+  const rejecting = failed.filter(({ state }) => state === 'rejected');
+  const names = formatList(rejecting.map(({ region }) => region));
+  return failed.map(({ region, state, error: detail }) => {
+    if (state === 'rejected') {
+      const text = `${names} ${rejecting.length === 1 ? 'rejects' : 'reject'} the request`;
+      return { text, detail, runbook: 'atoll-deployment-problem', isContact: false };
+    }
+    const text = `${region} does not respond at its address, but other regions receive its heartbeats`;
+    return { text, detail, runbook: 'atoll-down', isContact: true };
+  });
+}
+
+/** Both ends of each link report the same pair of versions. */
+function incompatibleVersions(running: readonly RunningRegion[]): readonly HealthProblem[] {
+  const text = 'the regions run versions of Atoll that do not work together';
+  return running
+    .flatMap(({ links }) => links.flatMap(incompatibilitiesOf))
+    .map((problem) => ({ ...problem, text, detail: problem.text }));
 }
 
 function lostDatabase({ region, topology: { problem } }: RunningRegion): HealthProblem {
@@ -150,7 +178,10 @@ function partition(reports: RegionReports): readonly HealthProblem[] {
         ),
     );
   const links = reports.silentLinks.filter(
-    ({ from, to }) => !isExplained(to.region, from) && !isExplained(from, to.region),
+    ({ from, to }) =>
+      !isExplained(to.region, from) &&
+      !isExplained(from, to.region) &&
+      !hasExpiredCertificate([from, to.region], reports),
   );
   if (links.length === 0) return [];
   const failing = links.find(({ to, link }) => unexplainedFailure(to.topology, link) !== null);

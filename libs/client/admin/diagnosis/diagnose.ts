@@ -1,4 +1,4 @@
-import type { HealthProblem } from '../health.js';
+import { formatList, type HealthProblem } from '../health.js';
 import type { Topology, VoterStatus } from '../operations.js';
 import { findCauses } from './causes.js';
 import { describeEffects, findEffects, type Effect } from './effects.js';
@@ -8,7 +8,7 @@ import { RegionReports, type RegionReport } from './region-reports.js';
 export interface Diagnosis {
   /** Which operations fail or are slow, and in which regions; or that all regions are healthy. Whole sentences. */
   readonly headline: string;
-  /** The effects on requests with special options, as sentences. It can be empty. */
+  /** The effects on requests with special options, and what is unknown, as sentences. It can be empty. */
   readonly furtherEffects: string;
   /** The effects in each region. */
   readonly effects: ReadonlyMap<string, readonly Effect[]>;
@@ -16,6 +16,8 @@ export interface Diagnosis {
   readonly causes: readonly HealthProblem[];
   /** Problems that need an operator, although everything works. */
   readonly warnings: readonly HealthProblem[];
+  /** Whether the only cause is an election, which needs no operator. */
+  readonly isElecting: boolean;
   readonly reports: RegionReports;
 }
 
@@ -42,28 +44,56 @@ export function diagnose(all: readonly RegionReport[]): Diagnosis {
   const degradations = describeEffects(effects, 'degradation');
   const minor = describeEffects(effects, 'minor');
   const causes = [...found.causes];
-  if (causes.length === 0 && failures.length > 0) causes.push(election);
-  if (causes.length === 0 && degradations.length + minor.length > 0) causes.push(silence);
+  if (causes.length === 0) causes.push(...unreportedCause([...effects.values()].flat(), reports));
   const major = [...failures, ...degradations];
   const sentences = [
-    ...(failures.length + minor.length === 0 ? [describeNoFailure(reports, causes)] : []),
+    ...(failures.length + minor.length === 0
+      ? [describeNoFailure(reports, [...causes, ...found.warnings])]
+      : []),
     ...(major.length > 0 ? major : minor),
   ];
   return {
     // The network of the operator is the likely cause then, and users may notice nothing.
     headline: all.length > 1 && reports.lost.length === all.length ? noResponse : sentences.join(' '),
-    furtherEffects: major.length > 0 ? minor.join(' ') : '',
+    furtherEffects: [...(major.length > 0 ? minor : []), ...describeMaybeCutOff(reports)].join(' '),
     effects,
     causes,
     warnings: found.warnings,
+    isElecting: causes.includes(election),
     reports,
   };
 }
 
-function describeNoFailure({ operations, removed }: RegionReports, causes: readonly HealthProblem[]): string {
+/** The cause of effects for which no region reports a problem. */
+function unreportedCause(effects: readonly Effect[], { removed }: RegionReports): readonly HealthProblem[] {
+  if (effects.length === 0) return [];
+  const hasNoMajority = effects.includes('no-majority') || effects.includes('quorum-requests-fail');
+  if (hasNoMajority && removed.length > 0) {
+    const text = `majorities still count the removed ${formatList(removed)}`;
+    return [{ text, runbook: 'close-region', isContact: false }];
+  }
+  const isLeaderless =
+    effects.includes('strong-requests-fail') || effects.includes('some-strong-requests-fail');
+  return [isLeaderless && !hasNoMajority ? election : silence];
+}
+
+function describeNoFailure(reports: RegionReports, problems: readonly HealthProblem[]): string {
+  const { operations, removed, running, notAsked } = reports;
   if (operations.some(({ harmful }) => harmful)) return 'Some requests can fail or wait.';
-  if (causes.length > 0) return 'No request is known to fail.';
+  if (problems.length > 0) return 'No request is known to fail.';
+  if (notAsked.length > 0) {
+    const asked = running.map(({ region }) => region);
+    const healthy = `${formatList(asked)} ${asked.length === 1 ? 'is' : 'are'} healthy.`;
+    return `${healthy} ${formatList(notAsked)} ${notAsked.length === 1 ? 'was' : 'were'} not asked.`;
+  }
   return removed.length > 0 ? 'All remaining regions are healthy.' : 'All regions are healthy.';
+}
+
+/** From outside, a region behind a network partition looks lost. A refused connection shows that its process is gone. */
+function describeMaybeCutOff({ lost, running }: RegionReports): readonly string[] {
+  const regions = lost.filter(({ error }) => !error.includes('ECONNREFUSED')).map(({ region }) => region);
+  if (regions.length === 0 || running.length === 0) return [];
+  return [`If the cause is a network partition, services in ${formatList(regions)} can still write there.`];
 }
 
 /** The number of strong shards that a region leads with a majority; `undefined` if the owner of a shard does not respond. */

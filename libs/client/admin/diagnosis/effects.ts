@@ -82,7 +82,8 @@ function effectsIn(here: RunningRegion, reports: RegionReports): readonly Effect
     slownessIn(here, reports),
     isMissingChanges(here, reports) && 'stale-reads',
     topology.isolated === true && 'no-kafka',
-    !isMajority(inContact.length + 1, others.length + 1) && 'quorum-requests-fail',
+    // A removed region counts for as long as the settings list it.
+    !isMajority(inContact.length + 1, here.links.length + 1) && 'quorum-requests-fail',
     inContact.length < others.length && 'bounded-reads-fail',
   ] as const;
   return effects.filter((effect) => typeof effect === 'string');
@@ -95,9 +96,11 @@ function localFailureIn({ topology }: RunningRegion): Effect | undefined {
     (processes ?? []).filter(({ state }) => state === 'running').length <= 1 ||
     (processes ?? []).every((process) => process.problem !== null);
   if (problem !== null && servedShards === shards && isEveryProcess) return 'writes-fail';
-  // Damaged entities cannot be read or written, and the tokens of an issuer without keys are rejected.
+  // Damaged entities cannot be read or written, commands do not reach processes that share an address, and the
+  // tokens of an issuer without keys are rejected.
   const rejectsSome = problems.some(
-    ({ subject, severity }) => severity === 'error' && (subject === 'log' || subject.startsWith('issuer ')),
+    ({ subject, severity }) =>
+      severity === 'error' && (['log', 'processes'].includes(subject) || subject.startsWith('issuer ')),
   );
   const isPartly = problem !== null || rejectsSome || processProblemsOf(topology).length > 0;
   return isPartly ? 'some-requests-fail' : undefined;

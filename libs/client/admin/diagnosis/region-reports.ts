@@ -43,6 +43,8 @@ export class RegionReports {
   readonly operations: readonly UnfinishedOperation[];
   /** The regions that an operator has removed in all working regions. */
   readonly removed: readonly string[];
+  /** The regions that working regions know, and that have no report, except removed ones. */
+  readonly notAsked: readonly string[];
   /** The regions without a status, except removed ones. */
   readonly failed: readonly FailedRegion[];
   /** The failed regions of which no working region receives heartbeats either. */
@@ -67,6 +69,9 @@ export class RegionReports {
     this.removed = [...linksTo]
       .filter(([, links]) => links.every(({ removed }) => removed))
       .map(([region]) => region);
+    this.notAsked = [...linksTo.keys()].filter(
+      (region) => !this.removed.includes(region) && !reports.some((one) => one.region === region),
+    );
     this.failed = reports.filter((one) => !one.up).filter(({ region }) => !this.removed.includes(region));
     this.lost = this.failed.filter(
       ({ region, state }) => state === 'unreachable' && (linksTo.get(region) ?? []).every(isSilent),
