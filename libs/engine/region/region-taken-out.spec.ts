@@ -125,6 +125,30 @@ describe('a region that was taken out of the settings', () => {
     expect(result).toMatchObject({ after: { voters: ['ap', 'us'] }, isApplied: false });
   });
 
+  it.for([
+    ['follow the settings', []],
+    ['were changed before', ['ap']],
+  ] as const)('can be removed as the leader and one of two voters that %s', async ([, others]) => {
+    const world = await started(['us', 'eu', ...others]);
+    const removeVoter = (region: string, isStopped: boolean): Promise<MembershipChangeResult> =>
+      world.run(
+        world
+          .region('us')
+          .membershipAdmin.change(
+            { kind: 'remove', region, isStopped },
+            { dryRun: false, maxWaitMillis: 20_000 },
+          ),
+      );
+    for (const region of others) await removeVoter(region, false);
+    await world.clock.advance(10_000);
+    for (const shard of [0, 1]) await world.run(world.region('eu').leaderAdmin.handover(shard, 'eu', false));
+    await change(world, 'eu', 'payment', { field: 'state', op: 'set', value: 'paid' });
+    await world.converged();
+    await world.takeOut('eu');
+    expect((await removeVoter('eu', true)).after.voters).toEqual(['us']);
+    await change(world, 'us', 'payment', { field: 'state', op: 'set', value: 'refunded' }, 20_000);
+  });
+
   it('keeps the sessions that began there', async () => {
     const world = await started();
     const written = await change(world, 'eu', 'stock', { field: 'units', op: 'increment', by: 1 });
