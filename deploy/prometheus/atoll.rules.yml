@@ -5,6 +5,7 @@
 # A rate over 5 minutes stays high for 5 minutes after a failure, so alone it would fire late and end late. Such rules
 # have two more terms:
 # - `unless` a short window shows that the failure is over. With too few scrapes for that window, this has no effect.
+#   A longer pause between two failures looks the same, so a job that fails once a minute fires no such alert.
 # - `and` the counter still exists, if it has labels. A new process has no such counter until its first failure.
 groups:
   - name: atoll-levels
