@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { createServer, request } from 'node:https';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { credentials, status, type ServiceError } from '@grpc/grpc-js';
 import { Connection, fetchV11, produceV9 } from '@platformatic/kafka';
 import { GrpcPeers } from '@atoll/adapters/grpc/grpc-peers.js';
@@ -141,7 +142,7 @@ export class Attacker {
   private async attackKafka(region: Survivor): Promise<Outcomes> {
     const outcomes: Outcomes = {};
     const isDenied = (error: unknown): boolean =>
-      JSON.stringify(error).includes('TOPIC_AUTHORIZATION_FAILED');
+      inspect(error, { depth: null }).includes('TOPIC_AUTHORIZATION_FAILED');
     const partition = { partition: 0, fetchOffset: 0n, currentLeaderEpoch: -1, lastFetchedEpoch: -1 };
     const events = {
       topicId: 'atoll.shop.events.us',
