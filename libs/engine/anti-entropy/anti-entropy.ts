@@ -385,9 +385,18 @@ export class AntiEntropy {
   }
 
   /** Whether a region that sends heartbeats reports the next event of the range. */
-  private hasLiveSource({ sources, nextSeq }: MissingRange, except?: ReadonlySet<string>): boolean {
+  private hasLiveSource({ sources, nextSeq }: MissingRange): boolean {
+    return [...sources].some(([region, upTo]) => upTo >= nextSeq && !this.isSilent(region));
+  }
+
+  /** Whether a region that was not tried reports the next event of the range, and is more likely to respond than `source`. */
+  private hasBetterSource(
+    { sources, nextSeq }: MissingRange,
+    source: string,
+    tried: ReadonlySet<string>,
+  ): boolean {
     return [...sources].some(
-      ([region, upTo]) => upTo >= nextSeq && !except?.has(region) && !this.isSilent(region),
+      ([region, upTo]) => upTo >= nextSeq && !tried.has(region) && this.rankOf(region) < this.rankOf(source),
     );
   }
 
@@ -496,9 +505,7 @@ export class AntiEntropy {
     const { clock, peers, limits, telemetry } = this.context;
     const { missing, receiver } = this.parts;
     const tried = new Set<string>();
-    const sources = [...range.sources].sort(
-      ([a], [b]) => Number(this.isSilent(a)) - Number(this.isSilent(b)),
-    );
+    const sources = [...range.sources].sort(([a], [b]) => this.rankOf(a) - this.rankOf(b));
     for (const [region, upTo] of sources) {
       tried.add(region);
       if (upTo < from) continue;
@@ -506,9 +513,8 @@ export class AntiEntropy {
       const limit = this.fetchLimit(range, region, upTo - from + 1);
       const request = { shard: range.shard, actor: range.actor, from, limit, bytesMax: limits.fetchBytesMax };
       try {
-        const fetched = await this.unlessAbandoned(
-          peers.fetch(region, request),
-          () => this.isSilent(region) && this.hasLiveSource(range, tried),
+        const fetched = await this.unlessAbandoned(peers.fetch(region, request), () =>
+          this.hasBetterSource(range, region, tried),
         );
         // Check again, because the source may have been removed during the fetch.
         if (!fetched || this.dropIfEnding(range, region)) continue;
@@ -553,6 +559,16 @@ export class AntiEntropy {
       let cancel = clock.after(timing.heartbeatMillis, check);
       fetch.finally(() => cancel()).then(resolve, reject);
     });
+  }
+
+  /**
+   * A source with a lower rank is tried first. If only the direction to a region is cut, its heartbeats still arrive, but a
+   * fetch waits for its timeout. Such a region comes before a silent one, because echoes also stop while this region sends
+   * no heartbeats.
+   */
+  private rankOf(region: string): number {
+    if (this.isSilent(region)) return 2;
+    return this.parts.peerTracker.withoutContactMillis(region) > silenceMillisMax ? 1 : 0;
   }
 
   private isSilent(region: string): boolean {
