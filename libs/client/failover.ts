@@ -204,7 +204,11 @@ export class Failover {
    * Sends a call to the region of its reservation. If that region is down or cannot reach the leader, the others accept the call
    * for a strong type. The client does not know whether the type is strong, so it tries them.
    */
-  private async settle<T>(send: Send<T>, onlyRegion: string, { isFinal, leadersOf }: CallRules): Promise<T> {
+  private async settle<T>(
+    send: Send<T>,
+    onlyRegion: string,
+    { isFinal, leadersOf, leaderWaitMillis }: CallRules,
+  ): Promise<T> {
     const retry = (rules: CallRules) => this.retry(send, { ...rules, waitsForRoom: true });
     const needsOthers = (error: AtollError) => showsRegionDown(error) || cutOffLeaderOf(error) !== undefined;
     try {
@@ -216,7 +220,7 @@ export class Failover {
       if (!needsOthers(classifyFailure(thrown).error)) throw thrown;
     }
     try {
-      return await retry({ isFinal, leadersOf });
+      return await retry({ isFinal, leadersOf, leaderWaitMillis });
     } catch (thrown) {
       if (classifyFailure(thrown).error.code !== 'reservation_in_other_region') throw thrown;
     }

@@ -5,6 +5,7 @@ import { operations } from '@atoll/api/operations.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { RequestRejected, type AtollClient, type Session } from '@atoll/client';
 import type { ApiCall } from '../../libs/client/api-call.js';
+import { NoResponse } from '../../libs/client/errors.js';
 import { combineRegions, type RegionClient } from '@atoll/client/internal';
 import { createRegionCalls } from '../../libs/client/region-calls.js';
 import { firstMembership } from '@atoll/core/consensus/membership.js';
@@ -38,6 +39,8 @@ const requestTimeoutMillis = 1_500;
 class Deployment {
   /** The responses that clients have received since the last `take`, such as `eu not_leader` and `ap ok`. */
   private responses: string[] = [];
+  /** The regions that refuse the connections of clients. */
+  readonly dead = new Set<string>();
 
   private constructor(
     readonly world: MemoryWorld,
@@ -95,6 +98,7 @@ class Deployment {
     const [region = name] = name.split('#');
     const { handlers } = buildControllers(this.world.region(name), this.regions);
     const send = async ({ route, headers, parameters, body }: ApiCall): Promise<unknown> => {
+      if (this.dead.has(region)) throw new NoResponse('connection refused', false);
       const [operation] = Object.entries(operations).find(([, one]) => one.route === route)!;
       const request = readRequestContext({ requestId: '', header: (key) => headers[key], names: [] });
       const parts = JSON.parse(JSON.stringify({ ...parameters, body })) as never;
@@ -109,7 +113,7 @@ class Deployment {
       }
     };
     const calls = createRegionCalls(region, send);
-    return { ...calls, isReady: () => Promise.resolve(true) } as RegionClient;
+    return { ...calls, isReady: () => Promise.resolve(!this.dead.has(region)) } as RegionClient;
   }
 }
 
@@ -189,6 +193,15 @@ describe.each(Object.entries(cuts))('5 s after the link between eu and us is cut
       expect(new Set(responses.slice(1)), name).toEqual(new Set(['ap ok']));
     }
     expect(epochsOf(deployment.world)).toEqual(epochs);
+  });
+
+  it('no strong call waits for a timeout if its session has a write that eu is missing', async () => {
+    const deployment = await afterCut(cut);
+    const there = deployment.client(['ap']).session();
+    for (const call of Object.values(strongCalls)) {
+      await deployment.promptly(edit(there));
+      await deployment.promptly(call(deployment.client().session({ token: there.token })));
+    }
   });
 
   it('a client that has only eu gets not_leader, and nothing is stored', async () => {
@@ -326,7 +339,7 @@ describe('while eu cannot reach the leader', () => {
     await expect(deployment.promptly(create('u:2'))).rejects.toMatchObject({ code: 'value_taken' });
   });
 
-  it('a reservation that eu has made as the leader is confirmed', async () => {
+  async function cutAfterReservationInEu() {
     const deployment = await Deployment.ledByUs();
     const { world } = deployment;
     await deployment.handOver(0, 'eu');
@@ -338,7 +351,20 @@ describe('while eu cannot reach the leader', () => {
     await deployment.handOver(0, 'us');
     cuts['in both directions'](world);
     await world.clock.advance(5_000);
-    await deployment.promptly(wallet.update('w:1', { units: { confirm: dot } }));
+    return { deployment, wallet, confirmation: { units: { confirm: dot } } };
+  }
+
+  it('a reservation that eu has made as the leader is confirmed', async () => {
+    const { deployment, wallet, confirmation } = await cutAfterReservationInEu();
+    await deployment.promptly(wallet.update('w:1', confirmation));
+  });
+
+  it('a client that has only eu retries a confirmation for its maximum wait', async () => {
+    const { deployment, confirmation } = await cutAfterReservationInEu();
+    const { world } = deployment;
+    const { wallet } = deployment.client(['eu']).session();
+    world.clock.after(4_000, () => world.links.healAll());
+    await world.run(wallet.update('w:1', confirmation, { maxWaitMillis: 10_000 }));
   });
 
   it('shards with different leaders are all written in the region that reaches both', async () => {
@@ -405,6 +431,22 @@ it('a write that the leader has received before the cut was noticed is not repor
   expect(read?.value).toMatchObject({ edits: 1 });
 });
 
+it('a client that has only eu is not told that a write was not executed, if its first attempt was', async () => {
+  const deployment = await Deployment.ledByUs();
+  const { world } = deployment;
+  const session = deployment.client(['eu']).session();
+  cuts['from us to eu'](world);
+  const write = edit(session).catch((error: unknown) => error);
+  const batch = session.batch([{ type: 'user', id: 'u:2', update: { edits: { increment: 1 } } }]);
+  const [error, outcomes] = await world.run(Promise.all([write, batch]));
+  const { user } = deployment.client(['ap']).session();
+  const stored = await world.run(user.readMany(['u:1', 'u:2'], { consistency: 'strong' }));
+  expect(stored).toMatchObject([{ value: { edits: 1 } }, { value: { edits: 1 } }]);
+  const unknownOutcome = { code: 'unavailable', retryable: true, cause: { code: 'not_leader' } };
+  expect(error).toMatchObject(unknownOutcome);
+  expect(outcomes).toMatchObject([{ ok: false, error: unknownOutcome }]);
+});
+
 it('eu still sends its calls to a leader that responds, but cannot call eu', async () => {
   const deployment = await afterCut((world) => dropCalls(world, ['us eu']));
   await deployment.promptly(edit(deployment.client().session()));
@@ -430,12 +472,13 @@ describe.each([
     const { world } = deployment;
     const calls: Promise<unknown>[] = [];
     kill(world);
+    deployment.dead.add('us');
     for (let at = 0; at < 40; at += 1) {
-      for (const region of ['eu', 'ap']) {
-        const session = deployment.client([region]).session();
-        calls.push(edit(session, `${region}:${at}`), readStrongly(session));
+      for (const regions of [['eu'], ['ap'], ['us', 'eu']]) {
+        const session = deployment.client(regions).session();
+        calls.push(edit(session, `${regions[0]}:${at}`), readStrongly(session));
       }
-      for (const call of calls.slice(-4)) call.catch(() => undefined);
+      for (const call of calls.slice(-6)) call.catch(() => undefined);
       await world.clock.advance(130);
     }
     const outcomes = await world.run(Promise.allSettled(calls));
@@ -443,7 +486,7 @@ describe.each([
   }
 
   it.each([three, five].map((regions) => [regions.length, regions] as const))(
-    'no call of a client with one of %i regions fails',
+    'no call fails of a client that has one surviving region of %i',
     async (_count, regions) => callDuringElection(await Deployment.ledByUs({ regions })),
   );
 

@@ -437,7 +437,8 @@ export class WriteAttempts {
   errorFor(error: AtollError): AtollError {
     // `overloaded` would say that nothing was stored.
     if (error.code === 'overloaded' && this.mayHaveStored.size > 0) return this.uncertainError ?? error;
-    const isRejection = !error.retryable || error.code === 'no_majority';
+    const isRejection =
+      !error.retryable || error.code === 'no_majority' || cutOffLeaderOf(error) !== undefined;
     if (!isRejection || this.mayHaveStored.size === 0) return error;
     const { message, requestId, region } = error;
     const others = [...this.mayHaveStored].join(' or ');
