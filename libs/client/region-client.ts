@@ -1,4 +1,4 @@
-import type { FeedQuery } from '@atoll/api/types.js';
+import type { BatchResult, DryRunResult, FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
 import { isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
@@ -139,8 +139,11 @@ export function createRegionClient({
   const isRetried = (one: ApiCall): boolean =>
     isIdempotentAdminCall(one) ||
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
-  const respond = async (one: ApiCall): Promise<unknown> =>
-    bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
+  const respond = async (one: ApiCall): Promise<unknown> => {
+    const body = bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
+    if (hasDeniedChange(one, body)) renewToken(token);
+    return body;
+  };
   const strongTypes = new StrongTypes();
   const calls = createRegionCalls(region, (one) =>
     one.route === 'POST /v1/entities/:type/:id/changes' ? strongTypes.write(one, respond) : respond(one),
@@ -181,6 +184,13 @@ export function createRegionClient({
       connection.close();
     },
   };
+}
+
+/** A batch and a dry run have the status 200, also if their changes are denied. */
+function hasDeniedChange({ route }: ApiCall, body: unknown): boolean {
+  if (route !== 'POST /v1/batch' && route !== 'POST /v1/dry-run') return false;
+  const { outcomes } = body as BatchResult | DryRunResult;
+  return outcomes.some((outcome) => !outcome.ok && outcome.error.code === 'permission_denied');
 }
 
 /**

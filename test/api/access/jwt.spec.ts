@@ -258,6 +258,23 @@ describe('a region with only entries for JWTs', () => {
     expect(token).toHaveBeenCalledTimes(3);
   });
 
+  const operations = [{ field: 'coupon', op: 'set' as const, value: 'A' }];
+
+  it.each<[string, (region: RegionClient) => Promise<{ readonly outcomes: readonly object[] }>]>([
+    [
+      'a batch',
+      (region) => region.batch([{ type: 'cart', id: 'batch', mutationId: newMutationId('us'), operations }]),
+    ],
+    ['a dry run', (region) => region.dryRun([{ type: 'cart', id: 'dry', changes: [{ operations }] }])],
+  ])('asks the function again when a change of %s is denied', async (_case, call) => {
+    const token = vi.fn(() => sign({ ...staff, sub: 'ada' })).mockResolvedValueOnce(await sign());
+    const region = createRegionClient({ region: 'us', url: base, token });
+    onTestFinished(() => region.close());
+    expect((await call(region)).outcomes).toMatchObject([{ error: { code: 'permission_denied' } }]);
+    expect(token).toHaveBeenCalledTimes(2);
+    await expect.poll(async () => (await call(region)).outcomes).toMatchObject([{ ok: true }]);
+  });
+
   it('serves permitted calls after a denied one, while the function for the token hangs', async () => {
     const token = vi.fn(() => new Promise<string>(() => undefined)).mockResolvedValueOnce(await sign());
     const region = createRegionClient({ region: 'us', url: base, token });
