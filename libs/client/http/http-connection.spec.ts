@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { collectGarbage } from '@atoll/test/collect-garbage.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import { connectHttp } from './http-connection.js';
 
@@ -45,6 +46,15 @@ describe('connectHttp', () => {
     await expect(callAs('us', 'staging')).rejects.toThrow(
       "of deployment 'staging', not of deployment 'production'",
     );
+  });
+
+  it('does not keep the request that has opened an idle connection', async () => {
+    const connection = connectHttp(`http://127.0.0.1:${port}`);
+    onTestFinished(() => connection.close());
+    const body = new WeakRef({ text: 'large' });
+    await connection.call({ ...call, method: 'POST', body: body.deref() });
+    await collectGarbage();
+    expect(body.deref()).toBeUndefined();
   });
 
   it('accepts an IPv6 address in brackets', async () => {

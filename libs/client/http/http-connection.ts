@@ -7,7 +7,7 @@ import {
   type RequestOptions,
 } from 'node:http';
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
-import { isIP, type Socket } from 'node:net';
+import { isIP, type LookupFunction, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-names.js';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
@@ -153,17 +153,11 @@ export function connectHttp(
     if (isHealthRequest) timeoutMillis = healthTimeout.atLeast(timeoutMillis);
     const request = { beganMillis: performance.now() };
     return new Promise((resolve, reject) => {
-      let isResolving = false;
+      const resolver = createRequestResolver(timeoutMillis);
       const outgoing = send({
         agent: useAgent ? agent : false,
         host,
-        lookup(hostName, options, callback) {
-          isResolving = true;
-          hostNames.lookupWithin(timeoutMillis)(hostName, options, (...result) => {
-            isResolving = false;
-            callback(...result);
-          });
-        },
+        lookup: resolver.lookup,
         port: base.port,
         method: call.method,
         path: prefix + call.path,
@@ -177,13 +171,13 @@ export function connectHttp(
         const wasSent =
           outgoing.socket !== null &&
           !isUntrusted &&
-          !isResolving &&
+          !resolver.isWaiting() &&
           !(error instanceof HostNameError) &&
           code !== 'ECONNREFUSED' &&
           code !== 'EHOSTUNREACH';
         const message =
           call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
-        const cause = isResolving ? `: the host name ${host} has not resolved yet` : '';
+        const cause = resolver.isWaiting() ? `: the host name ${host} has not resolved yet` : '';
         reject(new NoResponse(`${name}: ${message}${cause}`, wasSent, { cause: error }));
       };
       const late = (): void => {
@@ -220,7 +214,7 @@ export function connectHttp(
       outgoing.once('socket', (socket) => {
         wasConnected = !socket.connecting;
         // Node removes its own listener when a response has arrived completely, also if the request was just destroyed with an error.
-        if (!outgoing.reusedSocket) socket.on('error', () => {});
+        if (!outgoing.reusedSocket) socket.on('error', ignoreError);
         if (target) watchSocket(socket, target);
       });
       outgoing.once('response', (response) => {
@@ -304,6 +298,24 @@ export function connectAny(
     close: () => [current, ...others].forEach((connection) => connection.close()),
   };
 }
+
+/** A socket keeps its `lookup` while it is open. A closure inside the request would keep the body of that request in memory. */
+function createRequestResolver(millisMax: number): { lookup: LookupFunction; isWaiting: () => boolean } {
+  let isWaiting = false;
+  return {
+    isWaiting: () => isWaiting,
+    lookup(name, options, callback) {
+      isWaiting = true;
+      hostNames.lookupWithin(millisMax)(name, options, (...result) => {
+        isWaiting = false;
+        callback(...result);
+      });
+    },
+  };
+}
+
+/** Not a closure, for the same reason. */
+function ignoreError(): void {}
 
 function hostOf({ hostname }: URL): string {
   return hostname.replace(/^\[(.*)\]$/, '$1');
