@@ -2,11 +2,12 @@ import dns, { type LookupOptions } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 import { HostNames, lookupMillisMax, systemNameService } from '@atoll/api/host-names.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { threadPoolSize } from './config/thread-pool.js';
 
 const listenLookupMillisMax = 60_000;
 
 const nodeLookup = dns.lookup;
-const hostNames = new HostNames(systemNameService(() => nodeLookup));
+const hostNames = new HostNames(systemNameService(threadPoolSize(), () => nodeLookup));
 
 /**
  * Sends all lookups of this process through `HostNames`. It replaces Node's functions, because pg, @platformatic/kafka, grpc-js

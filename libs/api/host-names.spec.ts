@@ -1,7 +1,7 @@
 import type { LookupAddress } from 'node:dns';
 import { isIP } from 'node:net';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { HostNames, type HostNameError } from './host-names.js';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { HostNames, predictHang, systemNameService, type HostNameError } from './host-names.js';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }));
 afterEach(() => void vi.useRealTimers());
@@ -160,4 +160,45 @@ describe('the list of unresolved names', () => {
     await vi.advanceTimersByTimeAsync(1_000);
     expect(unresolved()).toEqual([]);
   });
+});
+
+describe('the prediction of a lookup', () => {
+  const kubernetes =
+    'search shop.svc.cluster.local svc.cluster.local\nnameserver 10.0.0.10\noptions ndots:5\n';
+  const office = '# search old.example\nsearch corp.example\n';
+  const records = ['atoll.us.svc.cluster.local', 'us.corp.example', 'atoll.us.corp.example'];
+  /** The name servers of these zones respond. All others are silent. */
+  const responding = /(cluster\.local|^[^.]+\.(us\.)?corp\.example|\.test)$/;
+
+  it.each([
+    ['that a search domain resolves before a silent server is asked', kubernetes, 'atoll.us', false],
+    ['that no search domain resolves, and whose server is silent', kubernetes, 'atoll.eu', true],
+    ['without a dot that a search domain resolves', office, 'us', false],
+    ['with a dot, whose silent server is asked before the search domain', office, 'atoll.us', true],
+    ['that is unknown, and hangs with a search domain', office, 'atoll.test', true],
+    ['that ends with a dot, and so has no search domain', office, 'atoll.test.', false],
+    ['that is unknown everywhere', kubernetes, 'atoll.test', false],
+    ['of the hosts file', office, 'Listed.eu', false],
+    ['on a system without these files', undefined, 'atoll.eu', true],
+  ])('is right for a name %s', async (_case, resolverSettings, name, hangs) => {
+    const files: Record<string, string | undefined> = {
+      '/etc/resolv.conf': resolverSettings,
+      '/etc/hosts': resolverSettings && '10.0.0.1 listed.eu # atoll.eu',
+    };
+    const predicted = predictHang(name, {
+      readFile: async (path) => files[path] ?? Promise.reject(new Error('no such file')),
+      async query(queried) {
+        if (records.includes(queried)) return;
+        const code = responding.test(queried.replace(/\.$/, '')) ? 'ENOTFOUND' : 'ETIMEOUT';
+        throw Object.assign(new Error(queried), { code });
+      },
+    });
+    expect(await predicted).toBe(hangs);
+  });
+});
+
+it('counts on two threads in a service, which may have set UV_THREADPOOL_SIZE too late', () => {
+  vi.stubEnv('UV_THREADPOOL_SIZE', '64');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(systemNameService().threads).toBe(2);
 });

@@ -211,35 +211,62 @@ function waitIn(waiters: Set<() => void>, millisMax: number): Promise<void> {
   });
 }
 
-/** The size of Node's thread pool, which is fixed at the start of the process. */
-export function threadPoolSize(): number {
-  return Math.max(1, Number.parseInt(process.env['UV_THREADPOOL_SIZE'] ?? '4', 10) || 1);
-}
-
-/** @param lookup Node's function, or the one with which the application has replaced it */
-export function systemNameService(lookup = (): typeof dns.lookup => dns.lookup): NameService {
+/**
+ * @param poolSize the threads of Node's pool. The default is that of Node: a service can have a larger `UV_THREADPOOL_SIZE` in its
+ * environment, but it has no effect if the service has set it itself, for example from a `.env` file.
+ * @param lookup Node's function, or the one with which the application has replaced it
+ */
+export function systemNameService(poolSize = 4, lookup = (): typeof dns.lookup => dns.lookup): NameService {
+  const sources: PredictionSources = {
+    readFile: (path) => readFile(path, 'utf8'),
+    query: (name) => new dns.promises.Resolver({ timeout: lookupMillisMax, tries: 1 }).resolve4(name),
+  };
   return {
     // Node keeps the other half of the pool for files, compression and cryptography.
-    threads: Math.ceil(threadPoolSize() / 2),
+    threads: Math.ceil(poolSize / 2),
     lookUp: (name, hints) =>
       new Promise((resolve, reject) =>
         lookup()(name, { all: true, hints }, (error, all) => (error ? reject(error) : resolve(all))),
       ),
-    wouldHang: async (name) => !(await isInHostsFile(name)) && (await isNameServerSilent(name)),
+    wouldHang: (name) => predictHang(name, sources),
   };
 }
 
-async function isInHostsFile(name: string): Promise<boolean> {
-  const text = await readFile('/etc/hosts', 'utf8').catch(() => 'localhost');
-  return text.replaceAll(/#.*/g, '').toLowerCase().split(/\s+/).includes(name.toLowerCase());
+interface PredictionSources {
+  readFile(path: string): Promise<string>;
+  /** Asks the name server for exactly this name, which needs no thread. Rejects with the codes of `dns.resolve4`. */
+  query(name: string): Promise<unknown>;
 }
 
-/** A direct query needs no thread. It ignores search domains and other sources of names, so its answer is not used. */
-async function isNameServerSilent(name: string): Promise<boolean> {
-  try {
-    await new dns.promises.Resolver({ timeout: lookupMillisMax, tries: 1 }).resolve4(name);
-    return false;
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === dns.TIMEOUT;
+/**
+ * Sends the queries that the system's resolver would send, and is true if one gets no response. The system can have further
+ * sources of names, so the addresses in the responses are not used.
+ */
+export async function predictHang(name: string, sources: PredictionSources): Promise<boolean> {
+  const read = async (path: string, fallback: string): Promise<string> =>
+    (await sources.readFile(path).catch(() => fallback)).replaceAll(/[#;].*/g, '');
+  const hosts = await read('/etc/hosts', 'localhost');
+  if (hosts.toLowerCase().split(/\s+/).includes(name.toLowerCase())) return false;
+  for (const queried of searchOrder(name, await read('/etc/resolv.conf', ''))) {
+    try {
+      await sources.query(queried);
+      return false;
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (code !== dns.NOTFOUND) return code === dns.TIMEOUT;
+    }
   }
+  return false;
+}
+
+/**
+ * The order of resolv.conf(5). On Kubernetes, `atoll.us` is found as `atoll.us.svc.cluster.local`. A query for `atoll.us` itself
+ * would leave the cluster, and may get no response.
+ */
+function searchOrder(name: string, resolvConf: string): readonly string[] {
+  if (name.endsWith('.')) return [name];
+  const domains = [...resolvConf.matchAll(/^(?:search|domain)\b(.*)/gm)].at(-1)?.[1]?.match(/\S+/g) ?? [];
+  const searched = domains.filter((domain) => domain !== '.').map((domain) => `${name}.${domain}`);
+  const dotsMin = Number(/\bndots:(\d+)/.exec(resolvConf)?.[1] ?? 1);
+  return name.split('.').length > dotsMin ? [name, ...searched] : [...searched, name];
 }

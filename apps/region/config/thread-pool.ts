@@ -4,3 +4,8 @@
  * The image and the development stack set `UV_THREADPOOL_SIZE`. A process with fewer threads starts itself again, where it can.
  */
 export const threadPoolSizeMin = 64;
+
+/** The size of Node's thread pool, which is fixed at the start of the process. */
+export function threadPoolSize(): number {
+  return Math.max(1, Number.parseInt(process.env['UV_THREADPOOL_SIZE'] ?? '4', 10) || 1);
+}
