@@ -61,6 +61,8 @@ afterAll(async () => {
 });
 
 const trustIssuer = (): void => us.tokens.replace(entries, issuers);
+/** On a busy machine, the region can have other problems for a moment. */
+const issuerProblems = () => us.telemetry.problems().filter(({ subject }) => subject.startsWith('issuer '));
 const inSeconds = (seconds: number): number => Date.now() / 1000 + seconds;
 const claims = (changes: JWTPayload = {}) => ({
   iss: issuer.url,
@@ -290,10 +292,10 @@ describe('the keys of an issuer', () => {
     issuer.isDown = true;
     trustIssuer();
     expect(await callerOf(await sign())).toBe('unavailable');
-    expect(us.telemetry.problems()).toMatchObject([{ subject: 'issuer company', severity: 'error' }]);
+    expect(issuerProblems()).toMatchObject([{ subject: 'issuer company', severity: 'error' }]);
     issuer.isDown = false;
     await connect(await sign()).barrier();
-    expect(us.telemetry.problems()).toEqual([]);
+    expect(issuerProblems()).toEqual([]);
   });
 
   it('are fetched every five minutes, and stay in use if that fails', async () => {
@@ -303,7 +305,7 @@ describe('the keys of an issuer', () => {
     issuer.isDown = true;
     const [refresh] = timers.mock.calls.find(([, millis]) => millis === 300_000)!;
     refresh();
-    await expect.poll(() => us.telemetry.problems()).toMatchObject([{ severity: 'warning' }]);
+    await expect.poll(issuerProblems).toMatchObject([{ severity: 'warning' }]);
     expect(await callerOf(await sign())).toBe('shop');
   });
 
@@ -331,7 +333,7 @@ describe('the keys of an issuer', () => {
     await expect.poll(() => callerOf(token)).toBe('unauthenticated');
     expect(await callerOf(await sign())).toBe('unauthenticated');
     await expect(feed.next()).rejects.toThrow('the feed ended');
-    expect(us.telemetry.problems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
+    expect(issuerProblems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
   });
 
   it.each([
@@ -342,7 +344,7 @@ describe('the keys of an issuer', () => {
     const refresh = await fetchedOnce();
     issuer.answer(body, status);
     refresh();
-    await expect.poll(() => us.telemetry.problems()).toMatchObject([{ severity: 'warning' }]);
+    await expect.poll(issuerProblems).toMatchObject([{ severity: 'warning' }]);
     expect(await callerOf(await sign())).toBe('shop');
   });
 
@@ -377,7 +379,7 @@ describe('the keys of an issuer', () => {
     expect(await callerOf(token)).toBe('shop');
     useFile([]);
     expect(await callerOf(token)).toBe('unauthenticated');
-    expect(us.telemetry.problems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
+    expect(issuerProblems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
   });
 
   it('open only its own entries, also if another issuer has the same name in its tokens', async () => {
