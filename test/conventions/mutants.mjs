@@ -467,7 +467,7 @@ export const mutants = [
     file: 'libs/engine/writes/command-router.ts',
     find: '(isInDoubt || hasOwnerMoved)) throw unanswered();',
     replace: '(isInDoubt || hasOwnerMoved)) throw error;',
-    spec: 'test/api/cut-link.spec.ts',
+    spec: 'libs/client/cut-link.spec.ts',
     test: 'before the cut was noticed is not reported as rejected',
   },
   {
@@ -476,7 +476,7 @@ export const mutants = [
     file: 'libs/engine/consensus/leader-contact.ts',
     find: '(status.leaderSilenceMillis ?? Infinity) < this.heartbeatMillisMax',
     replace: 'status.leaderSilenceMillis !== undefined',
-    spec: 'test/api/cut-link.spec.ts',
+    spec: 'libs/client/cut-link.spec.ts',
     test: 'no call fails in a region that had lost the leader before',
   },
   {
