@@ -19,9 +19,8 @@ export default drill('Region eu is closed for good', {
       await atoll.heal('us');
     },
     'eu returns': async (atoll) => {
-      const started = atoll.start('eu');
+      await atoll.start('eu');
       await atoll.join('eu');
-      await started;
       await atoll.heal('eu');
     },
   },

@@ -33,7 +33,8 @@ export default drill<typeof shop, Region>('Region eu gets a clone of us, and the
       await atoll.cloneDatabase('eu', 'us');
     },
     'eu joins': async (atoll) => {
-      await Promise.all([atoll.start('eu'), atoll.join('eu')]);
+      await atoll.start('eu');
+      await atoll.join('eu');
       await atoll.heal('eu');
     },
     'the database of us is empty': async (atoll) => {

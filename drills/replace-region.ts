@@ -13,9 +13,8 @@ export default drill('Region eu is destroyed and replaced', {
     'a new region takes its place': async (atoll) => {
       await atoll.cutClients('eu');
       await atoll.eraseDatabase('eu');
-      const started = atoll.start('eu');
+      await atoll.start('eu');
       await atoll.join('eu');
-      await started;
       await atoll.heal('eu');
     },
   },

@@ -4,8 +4,10 @@ import { AtollError, findProblems, readLinks, type RegionClient } from '@atoll/c
 const pollMillis = 50;
 /** Well below the silence after which a region rejects strong requests. */
 const heartbeatAgeMillisMax = 1_000;
-/** Other faults can keep two regions apart. */
-const reconnectMillisMax = 5_000;
+/** Above that silence, which is the election timeout of 2 s. */
+const silenceMillisMin = 2_500;
+/** Other faults can keep two regions apart, and a concurrent `heal` can connect them. */
+const linksMillisMax = 5_000;
 
 /**
  * Waits until no region reports a problem. A region can be ready before it has received heartbeats, and before it reads its Kafka.
@@ -30,7 +32,26 @@ export async function awaitHealth(
  *
  * @param healed only the links of this region count. Default: all
  */
-export async function awaitHeartbeats(regions: readonly RegionClient[], healed?: string): Promise<void> {
+export function awaitHeartbeats(regions: readonly RegionClient[], healed?: string): Promise<void> {
+  return awaitLinks(regions, [healed], (ageMillis) => ageMillis <= heartbeatAgeMillisMax);
+}
+
+/**
+ * Waits until the regions that serve have noticed a network partition. Until then, a region without a majority still accepts a strong
+ * write, and its outcome is unknown.
+ *
+ * @param from only the link to this region counts. Default: all links of `region`
+ */
+export function awaitSilence(regions: readonly RegionClient[], region: string, from?: string): Promise<void> {
+  return awaitLinks(regions, [region, from], (ageMillis) => ageMillis >= silenceMillisMin);
+}
+
+/** Waits until the age of the last heartbeat is as expected, on each link that has all of these ends. */
+async function awaitLinks(
+  regions: readonly RegionClient[],
+  ends: readonly (string | undefined)[],
+  isExpected: (heartbeatAgeMillis: number) => boolean,
+): Promise<void> {
   const areReady = await Promise.all(regions.map((client) => client.isReady(heartbeatAgeMillisMax)));
   const serving = regions.filter((_, at) => areReady[at]);
   const isWaiting = async (to: RegionClient): Promise<boolean> => {
@@ -40,10 +61,10 @@ export async function awaitHeartbeats(regions: readonly RegionClient[], healed?:
     });
     return links
       .filter(({ region, removed }) => !removed && serving.some((one) => one.region === region))
-      .filter(({ region }) => [undefined, region, to.region].includes(healed))
-      .some(({ lastHeartbeatMillisAgo }) => (lastHeartbeatMillisAgo ?? Infinity) > heartbeatAgeMillisMax);
+      .filter(({ region }) => ends.every((end) => [undefined, region, to.region].includes(end)))
+      .some(({ lastHeartbeatMillisAgo }) => !isExpected(lastHeartbeatMillisAgo ?? Infinity));
   };
-  const deadline = performance.now() + reconnectMillisMax;
+  const deadline = performance.now() + linksMillisMax;
   for (const region of serving)
     while (performance.now() < deadline && (await isWaiting(region))) await sleep(pollMillis);
 }

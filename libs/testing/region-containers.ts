@@ -14,6 +14,7 @@ import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { progressTo } from '@atoll/devstack/progress.js';
 import { settleAll } from '@atoll/devstack/system/settle-all.js';
+import { needsJoin } from '@atoll/devstack/regions/needs-join.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { atollCli } from './programs.js';
 import { readPublicTopic } from './read-public-topic.js';
@@ -423,7 +424,7 @@ async function controlsOf(
       else if (!State.Running) await control.start();
       await untilReady(
         server === undefined
-          ? () => respondsOk(`${url}/readyz`)
+          ? async () => (await respondsOk(`${url}/readyz`)) || needsJoin(url)
           : async () => (await target.exec(['sh', '-c', readyCommands[server]])).exitCode === 0,
       );
     },

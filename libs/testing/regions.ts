@@ -13,7 +13,10 @@ export interface SlowLink {
 
 /** Operations on running regions, wherever they run. */
 export interface Regions<Region extends string = string> {
-  /** Causes a network partition between two regions, or between one region and all others. The region continues to serve its clients. */
+  /**
+   * Causes a network partition between two regions, or between one region and all others. The region continues to serve its clients.
+   * Waits up to 5 s until the regions have noticed it, so a later strong write without a majority fails with `no_majority`.
+   */
   cut(region: Region, from?: Region): Promise<void>;
   /** Makes a region unreachable for the clients that use `regions`. It stays connected to the other regions. */
   cutClients(region: Region): Promise<void>;
@@ -25,7 +28,10 @@ export interface Regions<Region extends string = string> {
   kill(region: Region, server?: Server): Promise<void>;
   /** Suspends the service of a region: connections stay open, and nothing responds. Needs servers. */
   pause(region: Region): Promise<void>;
-  /** Starts a killed service or server again, or continues a paused service. Resolves when it is ready. */
+  /**
+   * Starts a killed service or server again, or continues a paused service. Resolves when it is ready. A region that has lost data or
+   * was removed is ready only after `join`, so `start` resolves when the region waits for that.
+   */
   start(region: Region, server?: Server): Promise<void>;
   /** Kills the Postgres of a region, and promotes its standby. Needs the option `standbys`. */
   failOver(region: Region): Promise<void>;
@@ -43,8 +49,8 @@ export interface Regions<Region extends string = string> {
   /** Kills the Postgres of a region, and starts it with an empty database. */
   eraseDatabase(region: Region): Promise<void>;
   /**
-   * Kills the service of a region, replaces its Postgres by a `pg_basebackup` of that of `source`, and sets `ATOLL_CLONE_OF`. The region is
-   * ready only after it has joined, so continue with `Promise.all([atoll.start(region), atoll.join(region)])`.
+   * Kills the service of a region, replaces its Postgres by a `pg_basebackup` of that of `source`, and sets `ATOLL_CLONE_OF`.
+   * Continue with `start` and `join`.
    */
   cloneDatabase(region: Region, source: Region): Promise<void>;
   /** Stops all regions and removes their data. */

@@ -60,6 +60,21 @@ describe('regions of a test with servers', () => {
     await expect(atoll.failOver('us')).rejects.toThrow('Postgres of us has no standby any more');
   });
 
+  it('start with an empty database after a partition, and serve once they have joined', async () => {
+    await atoll.cut('eu');
+    await atoll.kill('eu');
+    await atoll.eraseDatabase('eu');
+    await atoll.heal('eu');
+    await atoll.start('eu');
+    expect(await (await fetch(`${atoll.regions.eu}/readyz`)).json()).toMatchObject({
+      code: 'database_replaced',
+    });
+    await atoll.join('eu');
+    await atoll.converged();
+    const [us, eu] = await views();
+    expect(eu).toBe(us);
+  });
+
   it('do not watch the schema', async () => {
     await expect.poll(() => progress.join('\n')).toContain('Everything runs until');
     expect(progress.join('\n')).not.toContain('Watching');

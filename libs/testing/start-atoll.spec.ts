@@ -1,6 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { connectAtoll } from '@atoll/client';
 import { build } from '@atoll/test/build.js';
 import { kitOptions, testKitContract, type Kit } from '@atoll/test/contracts/test-kit.contract.js';
+import type schema from '@atoll/test/contracts/test-kit-schema.js';
 import { startAtoll } from './start-atoll.js';
 
 const buildMillisMax = 300_000;
@@ -27,17 +29,33 @@ describe('regions of a test in memory', () => {
   });
 
   it(
-    'say why a removed region does not serve after its start, and let it join',
+    'start a removed region, which says why it does not serve, and let it join',
     { timeout: 60_000 },
     async () => {
       await using three = await startAtoll({ ...kitOptions, regions: ['us', 'eu', 'ap'], servers: false });
       await three.kill('eu');
       await three.remove('eu');
-      await expect(three.start('eu')).rejects.toThrow('does not serve: it was removed');
+      await three.start('eu');
+      expect(await (await fetch(`${three.regions.eu}/readyz`)).json()).toMatchObject({
+        code: 'database_replaced',
+        detail: expect.stringMatching(/it was removed.*atoll region join eu/),
+      });
       await three.join('eu');
       await three.converged();
     },
   );
+
+  it('reject a strong write of a service that is partitioned with its region', async () => {
+    await using three = await startAtoll({ ...kitOptions, regions: ['us', 'eu', 'ap'], servers: false });
+    const service = connectAtoll<typeof schema>(three.only('eu'));
+    onTestFinished(() => service.close());
+    await three.cut('eu');
+    const { order, cart } = service.session();
+    await expect(order.create('1', { status: 'paid' })).rejects.toMatchObject({ code: 'no_majority' });
+    await cart.update('42', { views: { increment: 1 } });
+    await three.heal();
+    await order.create('2', { status: 'paid' });
+  });
 
   it('name the option for everything that needs servers', async () => {
     const attempts: readonly (() => unknown)[] = [

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Permission, Role } from '@atoll/api/operations/definition.js';
-import type { PublishedEvent } from '@atoll/client';
-import { awaitHealth, awaitHeartbeats } from './await-health.js';
+import type { AtollOptions, PublishedEvent } from '@atoll/client';
+import { awaitHealth, awaitHeartbeats, awaitSilence } from './await-health.js';
 import { awaitOutbox } from './await-outbox.js';
 import { checkRetries, RetryCheckFailed, type RetryCheck } from './check-retries.js';
 import { connectRegions, type ConnectedAtoll } from './connected-atoll.js';
@@ -75,6 +75,13 @@ export interface StartOptions<Region extends string = DefaultRegion> {
 /** Running regions, for a test. `S` is the type of the schema. */
 export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
   extends Regions<Region>, ConnectedAtoll<S, Region>, AsyncDisposable {
+  /**
+   * The options of `connectAtoll` or `AtollModule` for a service that reaches only this region. `cut` then partitions the service
+   * together with its region. With `regions`, it would fail over to the other side of the partition.
+   *
+   * @throws Error if there is no such region
+   */
+  only(region: Region): AtollOptions;
   /** `host:port` of the Kafka brokers of each region, for consumers of its public topics. Partitions do not affect them. Needs servers. */
   readonly brokers: Readonly<Record<Region, string[]>>;
   /** The URL of each region's Postgres, for its SQL views. Needs servers. */
@@ -211,9 +218,18 @@ export async function connectStarted<S, Region extends string>(
   return {
     ...controls,
     ...atoll,
+    async cut(region, from) {
+      await controls.cut(region, from);
+      await awaitSilence(regionClients, region, from);
+    },
     async heal(region) {
       await controls.heal(region);
       await awaitHeartbeats(regionClients, region);
+    },
+    only(region) {
+      const { region: nearest } = clientOf(region);
+      const regions = Object.entries(clientUrls).filter(([name]) => name === nearest);
+      return { nearest, regions: Object.fromEntries(regions), token };
     },
     async published(region, type) {
       await awaitOutbox(clientOf(region), type);

@@ -83,9 +83,9 @@ export function testKitContract(kit: () => Kit): void {
   });
 
   it('reject a region that does not exist', async () => {
-    await expect(kit().kill('mars' as 'us')).rejects.toThrow(
-      'there is no region mars; the regions are us, eu',
-    );
+    const message = 'there is no region mars; the regions are us, eu';
+    await expect(kit().kill('mars' as 'us')).rejects.toThrow(message);
+    expect(() => kit().only('mars' as 'us')).toThrow(message);
   });
 
   const placeOrder = (id: string) =>

@@ -40,7 +40,7 @@ beforeAll(async () => {
   atoll = await startAtoll({ config: join(shop, 'atoll.config.ts') });
   startSdk();
   const { startServices } = await import(join(shop, 'test', 'start-services.ts'));
-  services = await startServices(atoll, { shop: 'us', orders: 'eu' });
+  services = await startServices({ shop: atoll.only('us'), orders: atoll.only('eu') });
 });
 
 afterAll(async () => {

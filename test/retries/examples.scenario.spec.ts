@@ -15,10 +15,10 @@ describe('a request to the shop is safe to repeat', () => {
   const regions = useRegions(inExamples('shop/atoll.config.ts'));
   let services: { shopUrl: string; ordersUrl: string; close(): Promise<void> };
   beforeAll(async () => {
-    const { startServices } = await load<{ startServices(...given: object[]): Promise<typeof services> }>(
+    const { startServices } = await load<{ startServices(options: object): Promise<typeof services> }>(
       'shop/test/start-services.ts',
     );
-    services = await startServices(regions.options(), { shop: 'us', orders: 'eu' });
+    services = await startServices({ shop: regions.options('us'), orders: regions.options('eu') });
   });
   afterAll(() => services?.close());
 

@@ -208,7 +208,7 @@ class MemoryProcesses {
   }
 
   /**
-   * Runs `prepare` after all earlier changes, starts the regions that it returns, and waits until they are ready.
+   * Runs `prepare` after all earlier changes, starts the regions that it returns, and waits until they are ready or need a join.
    *
    * @throws DevStackError `start_failed`
    */
@@ -222,12 +222,7 @@ class MemoryProcesses {
     const deadline = performance.now() + readyMillisMax;
     for (const region of await changed) {
       while (!this.killed.has(region) && (await this.processes.get(region)?.isReady()) !== true) {
-        const loss = this.deployment.regions.get(region)?.database.loss;
-        if (loss !== undefined)
-          throw new DevStackError(
-            'start_failed',
-            `region ${region} runs, but does not serve: ${loss}. Let it join the other regions`,
-          );
+        if (this.deployment.regions.get(region)?.database.loss !== undefined) break;
         if (performance.now() > deadline)
           throw new DevStackError(
             'start_failed',

@@ -46,11 +46,7 @@ await atoll.in.us.team.create('acme', { quota, cardsLeft: { increment: quota - i
 await atoll.converged();
 
 // In production, a service has the addresses of all regions. Here it would then bypass the network partition.
-const services = await Promise.all(
-  regions.map((nearest) =>
-    startService(0, { nearest, token, regions: { [nearest]: atoll.regions[nearest] } }),
-  ),
-);
+const services = await Promise.all(regions.map((region) => startService(0, atoll.only(region))));
 const [us, eu] = await Promise.all(services.map((service) => service.getUrl()));
 const html = await readFile(source('demo/index.html'), 'utf8');
 

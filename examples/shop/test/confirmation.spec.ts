@@ -13,7 +13,7 @@ test('the mailer confirms an order', async () => {
   // The mailer consumes from Kafka, so this test needs servers.
   const config = join(__dirname, '..', 'atoll.config.ts');
   await using atoll = await startAtoll<typeof schema, 'eu'>({ config, regions: ['eu'], servers: true });
-  const services = await startServices(atoll, { shop: 'eu', orders: 'eu' });
+  const services = await startServices({ shop: atoll.only('eu'), orders: atoll.only('eu') });
   await atoll.in.eu.stock.update('bag', { units: { increment: 10 } });
   await atoll.in.eu.cart.update('47', { lines: { at: { bag: { increment: 2 } } } });
   const headers = { 'content-type': 'application/json', 'idempotency-key': 'checkout' };

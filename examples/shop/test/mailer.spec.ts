@@ -40,7 +40,9 @@ async function addMailer(region: (typeof names)[number], origin = region): Promi
 beforeAll(async () => {
   atoll = await startAtoll({ config: join(__dirname, '..', 'atoll.config.ts'), servers: true, processes: 2 });
   for (const region of names) {
-    const started = await startServices(atoll, { shop: region, orders: region });
+    // The shops fail over when us is killed. No shopper uses ap, which is partitioned.
+    const options = { nearest: region, regions: atoll.regions, token: atoll.token };
+    const started = await startServices({ shop: options, orders: options });
     services.add(started);
     shops.set(region, started.shopUrl);
   }

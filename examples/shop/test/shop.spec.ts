@@ -11,18 +11,33 @@ const names: readonly Region[] = ['us', 'eu'];
 
 let atoll: TestAtoll<Shop>;
 /** The services by the region of the shop. Its orders service is in the other region. */
-const services = {} as Record<Region, Services>;
+const connected = {} as Record<Region, Services>;
+/** The same for a network partition: each service reaches only its own region. Both orders services are in eu. */
+const partitioned = {} as Record<Region, Services>;
+let services = connected;
 
 beforeAll(async () => {
   atoll = await startAtoll<Shop>({ config: join(__dirname, '..', 'atoll.config.ts') });
-  services.us = await startServices(atoll, { shop: 'us', orders: 'eu' });
-  services.eu = await startServices(atoll, { shop: 'eu', orders: 'us' });
+  const near = (nearest: Region) => ({ nearest, regions: atoll.regions, token: atoll.token });
+  connected.us = await startServices({ shop: near('us'), orders: near('eu') });
+  connected.eu = await startServices({ shop: near('eu'), orders: near('us') });
+  for (const region of names)
+    partitioned[region] = await startServices({ shop: atoll.only(region), orders: atoll.only('eu') });
+});
+
+beforeEach(() => {
+  services = connected;
 });
 
 afterAll(async () => {
-  for (const pair of Object.values(services)) await pair.close();
+  for (const pair of [...Object.values(connected), ...Object.values(partitioned)]) await pair.close();
   await atoll?.[Symbol.asyncDispose]();
 });
+
+async function partition(region: Region): Promise<void> {
+  services = partitioned;
+  await atoll.cut(region);
+}
 
 function postOnce(region: Region, path: string, key: string, body: object = {}): Promise<Response> {
   const url = services[region][path.startsWith('/orders') ? 'ordersUrl' : 'shopUrl'];
@@ -54,7 +69,7 @@ const unitsOf = (sku: string) =>
   atoll.everywhere(async (region) => (await region.stock.read(sku)).value?.units.value);
 
 test('carts that are filled on both sides of a partition are merged', async () => {
-  await atoll.cut('eu');
+  await partition('eu');
   expect(await add('us', '42', 'tea', 2)).toBe(201);
   expect(await add('eu', '42', 'tea', 1)).toBe(201);
   expect(await add('eu', '42', 'cup', 1)).toBe(201);
@@ -68,7 +83,7 @@ test('a line that was lowered in one region and removed in another is hidden, an
   const shown = async () => (await fetch(`${services.eu.shopUrl}/carts/lowered`)).json();
   await add('us', 'lowered', 'tea', 2);
   await atoll.converged();
-  await atoll.cut('eu');
+  await partition('eu');
   await add('us', 'lowered', 'tea', -1);
   await atoll.in.eu.cart.update('lowered', { lines: { removeKeys: ['tea'] } });
   await atoll.heal();
@@ -101,7 +116,7 @@ test('a checkout that is retried through a partition takes effect once in both s
   const key = newMutationId('us');
   const checkOut = async () => (await postOnce('us', '/carts/70/checkout', key)).json();
 
-  await atoll.cut('us');
+  await partition('us');
   // The order is in eu. The shop in us cannot read it yet, and knows that.
   expect(await checkOut()).toEqual({ order: null, syncing: true });
   expect(await post('eu', '/carts/70/checkout', key)).toBe(201);

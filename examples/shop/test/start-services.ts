@@ -11,23 +11,14 @@ export type Services = Awaited<ReturnType<typeof startServices>>;
 const host = '127.0.0.1';
 
 /** Starts both services, each beside its region. They reach each other through proxies that can lose a response. */
-export async function startServices(
-  { regions, token, timeoutMillis }: Pick<AtollOptions, 'regions' | 'token' | 'timeoutMillis'>,
-  nearest: { readonly shop: string; readonly orders: string },
-) {
+export async function startServices(options: { readonly shop: AtollOptions; readonly orders: AtollOptions }) {
   const [toShop, toOrders] = [new LossyProxy(), new LossyProxy()];
   const shop = await NestFactory.create(
-    ShopModule.with(
-      { nearest: nearest.shop, regions, token, timeoutMillis },
-      `${host}:${await listen(toOrders.server)}`,
-    ),
+    ShopModule.with(options.shop, `${host}:${await listen(toOrders.server)}`),
     { logger: false },
   );
   const orders = await NestFactory.create(
-    OrdersModule.with(
-      { nearest: nearest.orders, regions, token, timeoutMillis },
-      `http://${host}:${await listen(toShop.server)}`,
-    ),
+    OrdersModule.with(options.orders, `http://${host}:${await listen(toShop.server)}`),
     { logger: false },
   );
   toOrders.targetPort = await freePort();

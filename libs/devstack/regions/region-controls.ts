@@ -9,7 +9,7 @@ export interface RegionControls {
   kill(region: string): Promise<void>;
   /** Suspends the processes. Their connections stay open, and nothing responds until `start`. */
   pause(region: string): Promise<void>;
-  /** Continues paused processes. Starts killed ones again, with the same addresses, and waits until they are ready. */
+  /** Continues paused processes. Starts killed ones again, with the same addresses, and waits until they are ready or need a join. */
   start(region: string): Promise<void>;
   /** Starts all regions again, with the same addresses, new keys and no data. Waits until they are ready. */
   reset(): Promise<void>;

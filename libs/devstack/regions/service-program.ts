@@ -3,6 +3,7 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { DevStackError } from '../errors.js';
 
@@ -11,7 +12,11 @@ export interface ReadyOptions {
   readonly logFile: string;
   /** The time in which the process must become ready, or `undefined` for no limit. */
   readonly readyMillisMax: number | undefined;
+  /** Ends the wait with success when it returns true. For a process that becomes ready only after a further command. */
+  readonly waitsForOperator?: (() => Promise<boolean>) | undefined;
 }
+
+const operatorPollMillis = 100;
 
 /** Resolves when the process has exited, or has failed to start. */
 export async function exitOf(child: ChildProcess): Promise<void> {
@@ -44,7 +49,7 @@ export function inheritedEnvironment(): NodeJS.ProcessEnv {
 }
 
 /**
- * Waits until the process reports that it is ready.
+ * Waits until the process reports that it is ready, or waits for an operator.
  *
  * @throws DevStackError `start_failed` with the end of the process's log
  */
@@ -64,7 +69,10 @@ export async function waitUntilReady(
   if (readyMillisMax !== undefined) {
     setTimeout(giveUp, readyMillisMax, `was not ready after ${Math.round(readyMillisMax / 1000)} s`).unref();
   }
-  const outcome = await Promise.race([ready, late, ended.then(() => 'exited while starting')]);
+  const started = Promise.race([ready, late, ended.then(() => 'exited while starting')]);
+  const { waitsForOperator } = options;
+  if (waitsForOperator && (await becomesTrueBefore(waitsForOperator, started))) return;
+  const outcome = await started;
   if (outcome === 'ready') return;
   child.kill('SIGKILL');
   await ended;
@@ -72,6 +80,14 @@ export async function waitUntilReady(
     'start_failed',
     `region process ${options.name} ${outcome}. The end of its log:\n${endOfLog(options.logFile)}`,
   );
+}
+
+async function becomesTrueBefore(condition: () => Promise<boolean>, end: Promise<unknown>): Promise<boolean> {
+  const ended = end.then(() => 'ended' as const);
+  for (;;) {
+    const result = await Promise.race([ended, sleep(operatorPollMillis).then(condition)]);
+    if (result !== false) return result === true;
+  }
 }
 
 function endOfLog(logFile: string): string {

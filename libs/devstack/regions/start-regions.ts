@@ -9,6 +9,7 @@ import { runOnce } from '../system/signals.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
 import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
+import { needsJoin } from './needs-join.js';
 import { serveRegionControls, type RegionControls } from './region-controls.js';
 import { processPorts, type ProcessPorts } from './region-environment.js';
 import { createRegionKeys, regionKeysFor, type RegionKeys } from './region-keys.js';
@@ -219,7 +220,9 @@ function planServices(
     const inspector =
       region === inspect ? `127.0.0.1:${inspectorPort(stack.descriptor.portBase, index)}` : undefined;
     const supervisor = region === regions[0] && index === 0 ? options.supervisor : undefined;
+    const address = regionAddress(region, name, ports);
     let { program } = options;
+    let hasRun = false;
     let stopped: RegionProcess | undefined;
     let clientAddress: string | undefined;
     const launch = async (): Promise<RegionProcess> => {
@@ -238,6 +241,8 @@ function planServices(
         isSupervisor: supervisor !== undefined,
         // A breakpoint can pause the start, and a supervisor waits until a compile error is fixed.
         readyMillisMax: (inspector ?? supervisor) === undefined ? readyMillisMax : undefined,
+        // A fault can replace the database of a killed process. The first start must end with regions that serve.
+        waitsForOperator: hasRun ? () => needsJoin(address.httpUrl) : undefined,
         inspector,
         logFile,
         environment: {
@@ -249,6 +254,7 @@ function planServices(
       const started = await progressTo(onStep).step(`start region ${name}`, () =>
         startRegionProcess(settings),
       );
+      hasRun = true;
       if (isTargetOfClients) await stack.serviceRuns(region, true);
       await loadBalancers.get(region)?.probe();
       void started.ended.then(() => {
@@ -270,7 +276,7 @@ function planServices(
       program = next;
       await process.start();
     };
-    return { ...regionAddress(region, name, ports), inspector, ports, process, stop, replace };
+    return { ...address, inspector, ports, process, stop, replace };
   };
   return regions.flatMap((region) =>
     Array.from({ length: processesPerRegion }, (_, index) => plan(region, index)),
