@@ -40,6 +40,13 @@ export function testKitContract(kit: () => Kit): void {
     expect(await views()).toEqual([3, 3]);
   });
 
+  it('reject a strong write with `no_majority` as soon as `cut` has resolved', async () => {
+    await kit().cut('eu');
+    onTestFinished(() => kit().heal());
+    const write = kit().in.eu.order.create('partitioned', { status: 'paid' });
+    await expect(write).rejects.toMatchObject({ code: 'no_majority' });
+  });
+
   it('limit the token of a service to its types', async () => {
     const search = connectAtoll<typeof schema>({ nearest: 'us', regions: kit().regions, token });
     onTestFinished(() => search.close());
