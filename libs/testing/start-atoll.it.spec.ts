@@ -7,6 +7,7 @@ import { serversOf } from '@atoll/devstack/control.js';
 import { findLeftovers, processesOf } from '@atoll/test/integration/leftovers.js';
 import { build } from '@atoll/test/build.js';
 import { kitOptions, stackOf, testKitContract, type Kit } from '@atoll/test/contracts/test-kit.contract.js';
+import type schema from '@atoll/test/contracts/test-kit-schema.js';
 import { compiledModule, repositoryRoot } from '@atoll/test/paths.js';
 import { startAtoll } from './start-atoll.js';
 
@@ -60,26 +61,36 @@ describe('regions of a test with servers', () => {
     await expect(atoll.failOver('us')).rejects.toThrow('Postgres of us has no standby any more');
   });
 
-  it('start with an empty database after a partition, and serve once they have joined', async () => {
-    await atoll.cut('eu');
-    await atoll.kill('eu');
-    await atoll.eraseDatabase('eu');
-    await atoll.heal('eu');
-    await atoll.start('eu');
-    expect(await (await fetch(`${atoll.regions.eu}/readyz`)).json()).toMatchObject({
-      code: 'database_replaced',
-    });
-    await atoll.join('eu');
-    await atoll.converged();
-    const [us, eu] = await views();
-    expect(eu).toBe(us);
-  });
-
   it('do not watch the schema', async () => {
     await expect.poll(() => progress.join('\n')).toContain('Everything runs until');
     expect(progress.join('\n')).not.toContain('Watching');
   });
 });
+
+it(
+  'starts a partitioned region that has lost its database, which serves once it has joined',
+  async () => {
+    await using atoll = await startAtoll<typeof schema>({
+      ...kitOptions,
+      regions: ['us', 'eu', 'ap'],
+      servers: true,
+    });
+    const { cart } = atoll.in.eu;
+    await cart.change('42', { field: 'views', op: 'increment', by: 1 });
+    await atoll.converged();
+    await atoll.cut('eu');
+    await atoll.kill('eu');
+    await atoll.eraseDatabase('eu');
+    await atoll.heal('eu');
+    await atoll.start('eu');
+    const readiness: unknown = await (await fetch(`${atoll.regions.eu}/readyz`)).json();
+    expect(readiness).toMatchObject({ code: 'database_replaced' });
+    await atoll.join('eu');
+    await atoll.converged();
+    expect((await cart.read('42')).value).toEqual({ views: 1 });
+  },
+  startMillisMax,
+);
 
 it(
   'ends everything when the process of the test is killed',
