@@ -11,7 +11,7 @@ export default drill('Region eu loses its broker', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 30_000,
   },
 });

@@ -12,6 +12,6 @@ export default drill('Region eu dies', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 1_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 1_000, 'strong writes': 10_000 },
   },
 });

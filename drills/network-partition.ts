@@ -12,7 +12,7 @@ export default drill('Region eu is partitioned from the others', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 10_000,
   },
 });

@@ -13,6 +13,6 @@ export default drill('Planned switch-over from eu to us', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'strong writes': 1_500 },
+    rtoMillis: { 'strong writes': 1_500 },
   },
 });

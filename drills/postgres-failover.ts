@@ -9,6 +9,6 @@ export default drill('The Postgres of eu fails over to its standby', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
   },
 });

@@ -11,6 +11,6 @@ export default drill('The Postgres of eu restarts', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
   },
 });

@@ -11,6 +11,6 @@ export default drill('Region eu is unreachable for its clients', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: 2_000,
+    rtoMillis: 2_000,
   },
 });

@@ -11,7 +11,7 @@ export default drill('Slow links between eu and the others', {
   expect: {
     ...guarantees,
     failedRequests: 0,
-    longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
+    rtoMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 10_000,
   },
 });

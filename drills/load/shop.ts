@@ -9,7 +9,9 @@ const load = {
       .cart.update(`c${turn % 20}`, { lines: { at: { tea: { increment: 1 } } }, coupon: `${turn}` }),
   'eventual reads': (atoll, turn) => atoll.session().cart.read(`c${turn % 20}`),
   'strong writes': (atoll, turn) => atoll.session().payment.update(`p${turn % 20}`, { cents: turn + 1 }),
-  'strong reads': (atoll, turn) => atoll.session().payment.read(`p${turn % 20}`, { consistency: 'strong' }),
+  // Every second read is of the payment that another region wrote in the turn before.
+  'strong reads': (atoll, turn) =>
+    atoll.session().payment.read(`p${(turn - (turn % 2)) % 20}`, { consistency: 'strong' }),
 } satisfies Readonly<Record<string, Operation<typeof shop>>>;
 
 /** The regions, as they are in production, and the load of each drill. */

@@ -97,6 +97,15 @@ const refreshMillisDefault = 60_000;
  * ```
  */
 export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S> {
+  return combineRegions(createRegionClients(options), options);
+}
+
+/**
+ * Checks the options of `connectAtoll`, and creates the client of each region.
+ *
+ * @throws AtollError `invalid_request`
+ */
+export function createRegionClients(options: AtollOptions): readonly RegionClient[] {
   checkedOptions(options, optionNames);
   for (const name of ['connectMillis', 'timeoutMillis', 'queueMillis'] as const)
     if (!((options[name] ?? 0) >= 0)) throw invalid(`${name}: expected milliseconds, got ${options[name]}`);
@@ -112,7 +121,7 @@ export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S>
       throw invalid(`the address of region ${region} is not a URL like http://atoll.${region}:7410: ${url}`);
   }
   const deployment = { name: options.deployment };
-  const regions = Object.entries(urls).map(([region, url]) =>
+  return Object.entries(urls).map(([region, url]) =>
     createRegionClient({
       region,
       deployment,
@@ -123,7 +132,6 @@ export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S>
       ...(direct && { direct: { connectMillis } }),
     }),
   );
-  return combineRegions(regions, options);
 }
 
 /** Makes one client of the clients of single regions. Its `close` closes them. */

@@ -2,7 +2,7 @@
 export { checkedOptions, checkText } from './session/check-arguments.js';
 export { invalidRequest } from './errors.js';
 export { systemClock, type Clock } from './clock.js';
-export { combineRegions, contextOf } from './connect-atoll.js';
+export { combineRegions, contextOf, createRegionClients } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http/http-connection.js';
 export { sharing } from './http/call-lane.js';

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -69,7 +69,13 @@ it('a drill passes if all numbers are as expected', async () => {
   const views = (await clients[0]!.readMany('cart', ['0', '1', '2'])).entities.map(
     ({ value }) => value?.['views'],
   );
-  expect(views.reduce<number>((sum, one) => sum + Number(one), 0)).toBe(report.total.acknowledgedWrites);
+  expect(views.reduce<number>((sum, one) => sum + Number(one), 0)).toBe(
+    report.warmUp.acknowledgedWrites + report.total.acknowledgedWrites,
+  );
+  // Each request is one write, and neither number includes the warm-up.
+  expect(report.total.acknowledgedWrites).toBe(report.total.requests);
+  expect(report).toMatchObject({ deployment: 'default', versions: ['0.0.0'], rpo: { millis: 0, writes: 0 } });
+  expect(report.rto?.millis).toBe(report.total.longestPauseMillis);
 });
 
 it('a drill shows the progress of each phase, from its preparation to its last check', async () => {
@@ -163,10 +169,12 @@ it('a drill prepares data before its load, in all regions, and does not measure 
     connectAtoll<Shop>({ regions: { us: url }, nearest: 'us' })
       .session()
       .stock.create(id, { units: { increment: 1_000 } });
-  const { failures, total } = await run({ prepare, load });
+  const { failures, warmUp, total } = await run({ prepare, load });
   expect(failures).toEqual([]);
   const stock = await clients[0]!.read({ type: 'stock', id });
-  expect(stock.value?.['units']).toMatchObject({ value: 1_000 - total.acknowledgedWrites });
+  expect(stock.value?.['units']).toMatchObject({
+    value: 1_000 - warmUp.acknowledgedWrites - total.acknowledgedWrites,
+  });
   await expect(run({ prepare: () => Promise.reject(new Error('no stock')) })).rejects.toThrow(
     'the drill was not started: its data could not be prepared: no stock',
   );
@@ -204,6 +212,48 @@ it('a drill fails with the name of the number that is higher than expected', asy
   ]);
 });
 
+it('a drill fails if its load has not tested a limit', async () => {
+  const load: Plan['load'] = {
+    writes: (client, turn) => client.session().cart.update(`once-${turn}`, { coupon: 'a' }),
+    reads: (client) => client.session().cart.read('never written'),
+  };
+  const { failures } = await run({
+    load,
+    expect: { staleReads: 0, nonLinearizable: 0, rpoMillis: { writes: 0, reads: 0 } },
+  });
+  expect(failures).toEqual([
+    'stale reads: expected at most 0, not tested, because no read followed a write of its entity',
+    'not linearizable: expected at most 0, not tested, because no entity that the load writes had a second request',
+    'RPO, reads: expected at most 0 ms, not tested, because no write was acknowledged',
+  ]);
+});
+
+it('a drill has no RTO if its load ends before the clients have recovered', async () => {
+  let isBroken = false;
+  const load: Plan['load'] = (client) =>
+    client.session().cart.update('1', { coupon: isBroken ? 'too long for it' : 'a' });
+  const steps = { 'all writes fail': async () => (isBroken = true) };
+  const { rto, failures } = await run({ load, steps, stepSeconds: 1, expect: { rtoMillis: 60_000 } });
+  expect([rto, failures]).toEqual([null, [expect.stringContaining('before the clients had recovered')]]);
+});
+
+it('a drill fails within its limits if a write is lost although no database was', async () => {
+  const load: Plan['load'] = async (client, turn) => {
+    const written = await client.session().cart.update('1', { coupon: `${turn}` });
+    return turn === 0 ? { ...written, mutationId: newMutationId('us') } : written;
+  };
+  const { failures, end } = await run({ load, expect: { lostWrites: 5 } });
+  expect(failures).toEqual(['1 lost write had to survive this failure, whatever the limits are']);
+  expect(end?.lostWrites).toMatchObject([{ cause: 'broken-promise', missingIn: ['eu', 'us'] }]);
+});
+
+it('a drill records the calls of each step', async () => {
+  const { steps } = await run({
+    steps: { both: ({ cut, heal }) => cut('eu', 'us').then(() => heal()) },
+  });
+  expect(steps[0]?.commands).toEqual(["atoll.cut('eu', 'us')", 'atoll.heal()']);
+});
+
 it('a drill fails with the name of the step that fails', async () => {
   const steps = { 'eu burns': () => Promise.reject(new Error('no matches')) };
   expect((await run({ steps })).failures).toEqual([
@@ -224,10 +274,10 @@ it('a drill fails with the name of a step that throws before it returns a promis
 it.each([
   [
     { expect: { failedRequsts: 0 } },
-    /^expect: "failedRequsts" does not exist; use failedRequests, p99Millis, /,
+    /^expect: "failedRequsts" does not exist; use rpoMillis, lostWrites, rtoMillis, /,
   ],
   [{ expect: { p99Millis: { write: 5 } } }, /^expect\.p99Millis: "write" does not exist; use writes, reads$/],
-  [{ expect: { lostWrites: { writes: 0 } } }, /^expect\.lostWrites must be a number$/],
+  [{ expect: { forks: { writes: 0 } } }, /^expect\.forks must be a number$/],
   [{ expect: undefined }, /^expect is missing/],
   [{ steps: { 'eu dies': 'kill eu' } }, /^the step "eu dies" must be a function$/],
 ])('a drill with a mistake is rejected before anything starts: %j', (mistake, message) => {
@@ -306,7 +356,39 @@ describe('a drill on a real deployment', () => {
     expect(report.failures).toEqual([]);
     expect(report.steps.map(({ name }) => name)).toEqual(['eu is partitioned', 'end of: eu is partitioned']);
     expect(commands()).toEqual([`$ ${cut.run}`, `$ ${cut.revert}`]);
+    expect(report.steps.map((step) => step.commands)).toEqual([[cut.run], [cut.revert]]);
+    expect(report.steps[0]?.detected?.problem).toMatch(/\beu\b/);
     expect((await readdir(directory)).sort()).toEqual(['deployed.html', 'deployed.json']);
+  });
+
+  it('fails if no region and no client notices a fault, and still reverts it', async () => {
+    // The shared regions can still report the partitions of other tests.
+    const quiet = await MemoryApiServers.started();
+    onTestFinished(() => quiet.stop());
+    const regions = { us: (await quiet.listen('us')).base, eu: (await quiet.listen('eu')).base };
+    const steps = { 'eu is lost': { run: 'true', revert: 'echo end' } };
+    const { passed, failures, rpo, rto } = await runDeployed(steps, { regions, noticeSeconds: 0.5 });
+    expect([rpo, rto]).toEqual([null, null]);
+    expect([passed, failures[0]]).toEqual([
+      false,
+      'step "eu is lost" had no effect: no region and no client noticed it within 0.5 s. ' +
+        'Check that its command reaches this deployment, or set `mayGoUnnoticed: true`',
+    ]);
+    expect(commands()).toEqual(['$ true', '$ echo end']);
+  });
+
+  it('shows commands unexpanded, and without its token or the passwords in URLs', async () => {
+    await isHealthy();
+    const token = 'token-of-the-drill-0123456789';
+    vi.stubEnv('DRILL_SECRET', 'hunter2-in-a-variable');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const command = `echo $DRILL_SECRET ${token} postgres://admin:hunter2@db`;
+    const fault = { run: `${command}; exit 1`, revert: command };
+    const report = await runDeployed({ fault }, { token });
+    expect(report.steps[0]?.commands).toEqual(['echo $DRILL_SECRET *** postgres://admin:***@db; exit 1']);
+    const files = ['deployed.html', 'deployed.json'].map((name) => readFile(join(directory, name), 'utf8'));
+    for (const text of [...lines, ...(await Promise.all(files))])
+      expect(text).not.toMatch(/token-of|hunter2/);
   });
 
   it('does not begin if an address leads to another region or deployment', async () => {
@@ -327,7 +409,7 @@ describe('a drill on a real deployment', () => {
 
   it('does not start while it already runs, because it would end the faults of the first run', async () => {
     await isHealthy();
-    const first = runDeployed({ fault: { run: 'true', revert: 'echo end' } });
+    const first = runDeployed({ fault: { run: 'true', revert: 'echo end', mayGoUnnoticed: true } });
     await expect(runDeployed({})).rejects.toThrow(/not started: it already runs, as process \d+$/);
     expect((await first).failures).toEqual([]);
   });
@@ -335,7 +417,7 @@ describe('a drill on a real deployment', () => {
   it('reverts its faults if a later step fails', async () => {
     await isHealthy();
     const report = await runDeployed({
-      first: { run: 'true', revert: 'echo 1' },
+      first: { run: 'true', revert: 'echo 1', mayGoUnnoticed: true },
       second: { run: 'echo no permission >&2; exit 3', revert: 'echo 2' },
       third: { run: 'echo never', revert: 'true' },
     });
@@ -346,7 +428,7 @@ describe('a drill on a real deployment', () => {
   it('names the command if a fault cannot be reverted, and tries it again at the next start', async () => {
     await isHealthy();
     const marker = join(directory, 'reverted');
-    const steps = { fault: { run: 'true', revert: `test -e ${marker}` } };
+    const steps = { fault: { run: 'true', revert: `test -e ${marker}`, mayGoUnnoticed: true } };
     await expect(runDeployed(steps)).rejects.toThrow(
       /"test -e .*" ended with 1\. Run it yourself, and then delete/,
     );

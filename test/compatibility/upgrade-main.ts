@@ -60,17 +60,16 @@ async function untilHealthy(admins: readonly RegionClient[]): Promise<void> {
 /** Each write adds one like. A lost write, or one that was executed twice, changes the sum. */
 async function findWrongSums(
   admins: readonly RegionClient[],
-  { total }: DrillReport,
+  { warmUp, total }: DrillReport,
 ): Promise<readonly string[]> {
+  const writes = warmUp.acknowledgedWrites + total.acknowledgedWrites;
   const failures: string[] = [];
   for (const admin of admins) {
     let likes = 0;
     for (const type of ['item', 'account'])
       for (const id of ids) likes += Number((await admin.read({ type, id })).value?.likes ?? 0);
-    if (likes !== total.acknowledgedWrites)
-      failures.push(
-        `${admin.region} has ${likes} likes after ${total.acknowledgedWrites} acknowledged writes`,
-      );
+    if (likes !== writes)
+      failures.push(`${admin.region} has ${likes} likes after ${writes} acknowledged writes`);
   }
   return failures;
 }

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { findStack, serversOf } from '@atoll/devstack/control.js';
 import { fromClients } from '@atoll/devstack/faults/region-link.js';
-import { rehearse, startAtoll, type TestAtoll } from '@atoll/testing';
+import { rehearse, startAtoll, type Operation, type TestAtoll } from '@atoll/testing';
 import { findLeftovers, processesOf } from './leftovers.js';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 import asynchronousFailover from '../../drills/asynchronous-failover.js';
@@ -14,6 +14,7 @@ import { fill } from '../../drills/load/fill.js';
 import { guarantees, shopUnderLoad } from '../../drills/load/shop.js';
 import plannedSwitchOver from '../../drills/planned-switch-over.js';
 import postgresFailover from '../../drills/postgres-failover.js';
+import regionLost from '../../drills/region-lost.js';
 import volumeRestored from '../../drills/volume-restored.js';
 import { build } from '../build.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
@@ -59,6 +60,56 @@ describe('drills on three regions', () => {
     expect(report.failures, progress.slice(-20).join('\n')).toEqual([]);
     expect(report.total.acknowledgedWrites).toBeGreaterThan(perSecond);
   });
+});
+
+it('the RPO of a lost region agrees with the acknowledged writes that are missing', inTurn, async () => {
+  const { name, plan } = regionLost;
+  // Not on the shared clusters, which `cut` does not affect.
+  await using atoll = await startAtoll<typeof shop>({ ...plan, servers: true });
+  const acknowledged: { id: string; region: string; acks: '1' | undefined; atMillis: number }[] = [];
+  const write =
+    (prefix: string, acks?: '1'): Operation<typeof shop> =>
+    async (client, turn) => {
+      const written = await client
+        .session()
+        .cart.update(`${prefix}${turn}`, { coupon: 'a' }, { ...(acks && { acks }) });
+      acknowledged.push({ id: written.id, region: written.region, acks, atMillis: performance.now() });
+      return written;
+    };
+  const kill = { fromMillis: 0, untilMillis: 0 };
+  const timed: typeof atoll = {
+    ...atoll,
+    async kill(region) {
+      kill.fromMillis = performance.now();
+      await atoll.kill(region);
+      kill.untilMillis = performance.now();
+    },
+  };
+  const load = { 'without acks': write('a'), 'with acks': write('b', '1') };
+  const limits = { rpoMillis: { 'with acks': 0, 'without acks': 0 } };
+  const report = await rehearse({ name, plan: { ...plan, load, stepSeconds: 2, expect: limits } }, timed);
+
+  const lost: typeof acknowledged = [];
+  for (const one of acknowledged) if ((await atoll.in.us.cart.read(one.id)).value === null) lost.push(one);
+  const oldestMillis = lost[0]?.atMillis ?? NaN;
+  console.info(
+    `${lost.length} of ${acknowledged.length} writes are missing. The oldest was ${Math.round(kill.fromMillis - oldestMillis)} ms old at the kill`,
+    report.rpo,
+  );
+  expect(lost.length).toBeGreaterThan(0);
+  expect(lost.filter(({ region, acks }) => region !== 'eu' || acks !== undefined)).toEqual([]);
+  expect(report.end?.lostWrites.map(({ id, cause }) => [id, cause])).toEqual(
+    lost.map(({ id }) => [id, 'no-acks']),
+  );
+  expect(report.rpo?.writes).toBe(lost.length);
+  // The drill reads its clock a moment after this test.
+  const slackMillis = 100;
+  expect(report.rpo?.millis).toBeGreaterThan((lost.at(-1)?.atMillis ?? NaN) - oldestMillis - slackMillis);
+  expect(report.rpo?.millis).toBeLessThan(kill.untilMillis - oldestMillis + slackMillis);
+  expect(report.checks).toMatchObject([
+    { operation: 'with acks', measured: 0, passed: true },
+    { operation: 'without acks', measured: report.rpo?.millis, passed: false },
+  ]);
 });
 
 describe('with two regions', group, () => {

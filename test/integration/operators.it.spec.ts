@@ -255,7 +255,7 @@ export default drillDeployed('deployed', {
   stepSeconds: 1,
   load: (atoll) => atoll.session().product.change(process.env.PRODUCT, { field: 'sold', op: 'increment', by: 1 }),
   steps: {
-    'a fault': { run: 'echo fault >> log', revert: 'echo end >> log' },
+    'a fault': { run: 'echo fault >> log', revert: 'echo end >> log', mayGoUnnoticed: true },
     'a pause': process.env.ENDLESS === 'command'
       ? { run: 'sleep 600', revert: 'true' }
       : () => new Promise((resolve) => process.env.ENDLESS || resolve()),

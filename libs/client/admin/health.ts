@@ -91,14 +91,14 @@ export async function findProblems(regions: readonly AdminClient[]): Promise<Hea
   };
 }
 
-/** The problems that one region reports, and its links to the others; none if it does not respond. */
+/** The problems that one region reports, with its status and its links to the others if it responds. */
 export async function readHealth(
   client: AdminClient,
-): Promise<HealthProblems & { readonly links: readonly LinkInfo[] }> {
+): Promise<HealthProblems & { readonly topology?: Topology; readonly links: readonly LinkInfo[] }> {
   const { region } = client;
   try {
     const [topology, links] = await Promise.all([readTopology(client), readLinks(client)]);
-    return { links, ...textsOf(problemsOf(topology, links)) };
+    return { topology, links, ...textsOf(problemsOf(topology, links)) };
   } catch (error) {
     if (error instanceof NoResponse) return { ...textsOf([noResponseOf(region, error.message)]), links: [] };
     throw error;

@@ -7,15 +7,17 @@ import {
   checkPlan,
   DrillRejected,
   pathOf,
-  rehearse,
+  rehearseSteps,
   writeReport,
   type Drill,
   type DrillRun,
   type Rehearsal,
 } from './drill.js';
+import { hideSecrets } from './hide-secrets.js';
 import { PendingReverts, type Fault } from './pending-reverts.js';
-import { phasesShownBy, type ReportProgress } from './phases.js';
+import { phasesShownBy, type DrillProgress, type ReportProgress } from './phases.js';
 import type { DrillReport } from './report.js';
+import type { Step } from './steps.js';
 
 type DeployedStep<S, Region extends string> =
   Fault | ((atoll: ConnectedAtoll<S, Region>, report: ReportProgress) => Promise<unknown>);
@@ -38,7 +40,12 @@ export interface DeployedDrillPlan<S, Region extends string> extends Omit<
    * fault is ended in a step of its own, the latest first.
    */
   readonly steps: Readonly<Record<string, DeployedStep<S, Region>>>;
+  /** The drill fails if no region and no client notices a fault within this time after its command. Default 60. */
+  readonly noticeSeconds?: number;
 }
+
+const noticeSecondsDefault = 60;
+const noticeSecondsMax = 600;
 
 /**
  * Rehearses a fault on a real deployment: default export of a file for `atoll drill run`.
@@ -59,7 +66,7 @@ export interface DeployedDrillPlan<S, Region extends string> extends Omit<
  *   perSecond: 50,
  *   load: (atoll, turn) => atoll.session().cart.update(`drill-${turn % 100}`, { coupon: `${turn}` }),
  *   steps: { 'eu fails': { run: './stop-eu.sh', revert: './start-eu.sh' } },
- *   expect: { failedRequests: 0, lostWrites: 0 },
+ *   expect: { rpoMillis: 0, rtoMillis: 1_000, failedRequests: 0 },
  * });
  * ```
  */
@@ -72,6 +79,12 @@ export function drillDeployed<S = unknown, Region extends string = string>(
     (step) => typeof step === 'function' || isFault(step),
     'a function, or commands `run` and `revert`',
   );
+  const { noticeSeconds = noticeSecondsDefault } = plan;
+  if (!(noticeSeconds > 0 && noticeSeconds <= noticeSecondsMax))
+    throw new TypeError(
+      `noticeSeconds is a number above 0 and up to ${noticeSecondsMax}, not ${noticeSeconds}`,
+    );
+  const hide = (text: string): string => hideSecrets(text, plan.token);
   return {
     name,
     async run(run) {
@@ -80,11 +93,25 @@ export function drillDeployed<S = unknown, Region extends string = string>(
         throw new DrillRejected(['on Windows, a drill of a deployment needs WSL: run the command there']);
       const release = lockDrill(name, run);
       try {
-        return await runLocked({ name, plan }, run);
+        return await runLocked({ name, plan }, withoutSecrets(run, hide));
+      } catch (error) {
+        // A failed revert names its command.
+        if (error instanceof Error) error.message = hide(error.message);
+        throw error;
       } finally {
         release();
       }
     },
+  };
+}
+
+function withoutSecrets(run: DrillRun, hide: (text: string) => string): DrillRun {
+  const { say, show } = run;
+  const hideIn = (progress: DrillProgress): DrillProgress => ({ ...progress, text: hide(progress.text) });
+  return {
+    ...run,
+    say: (line) => say(hide(line)),
+    ...(show && { show: (describe, work) => show(() => hideIn(describe()), work) }),
   };
 }
 
@@ -134,8 +161,8 @@ async function runLocked<S, Region extends string>(
   );
   try {
     await phase('checking the addresses', checkAddresses);
-    const report = await rehearse(
-      { name, plan: { ...plan, steps: stepsOf(plan, faults) } },
+    const report = await rehearseSteps(
+      { name, plan, steps: stepsOf(plan, faults) },
       atoll,
       run.say,
       run.show,
@@ -150,17 +177,26 @@ async function runLocked<S, Region extends string>(
 }
 
 function stepsOf<S, Region extends string>(
-  { steps }: DeployedDrillPlan<S, Region>,
+  { steps, noticeSeconds = noticeSecondsDefault }: DeployedDrillPlan<S, Region>,
   faults: PendingReverts,
-): Rehearsal<S, ConnectedAtoll<S, Region>>['steps'] {
+): readonly Step<ConnectedAtoll<S, Region>>[] {
   const given = Object.entries<DeployedStep<S, Region>>(steps);
-  const ends = given.filter(([, step]) => typeof step !== 'function').toReversed();
-  return Object.fromEntries([
-    ...given.map(
-      ([name, step]) => [name, typeof step === 'function' ? step : () => faults.begin(step)] as const,
-    ),
-    ...ends.map(([name]) => [`end of: ${name}`, () => faults.endLatest()] as const),
-  ]);
+  const begins = given.map(([name, step]): Step<ConnectedAtoll<S, Region>> => {
+    if (typeof step === 'function') return { name, work: step };
+    const work = (): Promise<void> => faults.begin(step);
+    return {
+      name,
+      work,
+      command: step.run,
+      noticeSeconds: step.mayGoUnnoticed === true ? 'optional' : noticeSeconds,
+    };
+  });
+  const ends = given.flatMap(([name, step]) =>
+    typeof step === 'function'
+      ? []
+      : { name: `end of: ${name}`, work: () => faults.endLatest(), command: step.revert },
+  );
+  return [...begins, ...ends.toReversed()];
 }
 
 /** On a signal, ends all faults, and then sends the signal to this process again, without a handler. */

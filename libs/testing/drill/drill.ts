@@ -1,36 +1,37 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connectAtoll } from '@atoll/client';
 import { createRegionClient, findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
 import { readAllConflicts } from '@atoll/client/internal';
 import { messageOf } from '@atoll/core/errors.js';
 import { awaitHealth } from '../await-health.js';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
+import { buildReport, countErrors, type AnyLoad, type Recording } from './build-report.js';
+import { findLostWrites, readMembership, type RecordedWrites } from './data-loss.js';
 import { countForks, findDifferences } from './differences.js';
-import { monitorHealth, type HealthMonitor } from './health-monitor.js';
-import { findNonLinearizable } from './linearizability.js';
+import { monitorHealth } from './health-monitor.js';
+import { LoadClients } from './load-clients.js';
 import { Load, type Operation } from './load.js';
-import { findLostWrites, findWritesAtRisk, type WriteAtRisk } from './lost-writes.js';
-import { measure, measureOperations, timelineOf, type Period } from './measure.js';
+import { findWritesAtRisk } from './lost-writes.js';
+import { measureOperations } from './measure.js';
 import { phasesShownBy, type ReportProgress, type RunPhase, type ShowProgress } from './phases.js';
 import { renderReport } from './report-html.js';
 import {
   checkExpectations,
-  compare,
-  describeFailure,
-  locate,
+  describeRpo,
+  describeRto,
   type DrillReport,
   type Expectations,
-  type StepReport,
 } from './report.js';
+import { runStep, type Step } from './steps.js';
+import { Symptoms } from './symptoms.js';
 
 type DefaultRegion = 'us' | 'eu' | 'ap';
 
 /** A load, what happens meanwhile, and what is expected. `Atoll` is what the steps can do. */
 export interface Rehearsal<S, Atoll> {
-  /** Requests per second, at most 500. They come from clients near each region in turn. */
+  /** Requests per second, at most 500. They come in turn from a client near each region, which can reach all regions. */
   readonly perSecond: number;
   /** One operation, or several by name, which take turns. The report has their numbers one by one. */
   readonly load: Operation<S> | Readonly<Record<string, Operation<S>>>;
@@ -93,11 +94,11 @@ const timeOfLine = /^[\d.]+ s +/;
  * import { drill } from '@atoll/testing';
  * import type schema from './atoll.config.js';
  *
- * export default drill<typeof schema>('we lose region eu', {
+ * export default drill<typeof schema>('the service of eu restarts', {
  *   perSecond: 50,
  *   load: (atoll, turn) => atoll.session().cart.update(`c${turn % 100}`, { coupon: `${turn}` }),
  *   steps: { 'eu fails': (atoll) => atoll.kill('eu'), 'eu returns': (atoll) => atoll.start('eu') },
- *   expect: { failedRequests: 0, lostWrites: 0 },
+ *   expect: { rpoMillis: 0, rtoMillis: 1_000, failedRequests: 0 },
  * });
  * ```
  */
@@ -180,45 +181,56 @@ export async function writeReport(report: DrillReport, run: DrillRun): Promise<v
   await mkdir(run.reports, { recursive: true });
   await writeFile(`${path}.json`, `${JSON.stringify(report, null, 2)}\n`);
   await writeFile(`${path}.html`, renderReport(report));
+  run.say(`RPO: ${describeRpo(report)}. RTO: ${describeRto(report)}.`);
   run.say(`report: ${path}.html`);
 }
+
+type RunningRegions = Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>;
 
 const healthyMillisMax = 5_000;
 const steadyMillisMax = 30_000;
 const convergedMillisMax = 60_000;
-/** The memory for measurements grows until the last step has ended. */
-const stepMillisMax = 600_000;
 
 /**
  * Runs a drill on regions that are running, for example in a test.
  *
  * @throws DrillRejected
  */
-export async function rehearse<
-  S,
-  Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>,
->(
+export function rehearse<S, Atoll extends RunningRegions>(
   { name, plan }: { readonly name: string; readonly plan: Rehearsal<S, Atoll> },
+  atoll: Atoll,
+  say?: (line: string) => void,
+  show?: ShowProgress,
+): Promise<DrillReport> {
+  const steps = Object.entries(plan.steps).map(([step, work]) => ({ name: step, work }));
+  return rehearseSteps({ name, plan, steps }, atoll, say, show);
+}
+
+/** Like `rehearse`, with steps that can have a shell command. */
+export async function rehearseSteps<S, Atoll extends RunningRegions>(
+  {
+    name,
+    plan,
+    steps,
+  }: {
+    readonly name: string;
+    readonly plan: Omit<Rehearsal<S, Atoll>, 'steps'>;
+    readonly steps: readonly Step<Atoll>[];
+  },
   atoll: Atoll,
   say: (line: string) => void = () => undefined,
   show?: ShowProgress,
 ): Promise<DrillReport> {
-  const { perSecond, prepare, steps, stepSeconds = 5, expect } = plan;
-  const operations = operationsOf(plan.load);
-  const urls: Readonly<Record<string, string>> = atoll.regions;
-  const clients = new Map(
-    Object.keys(urls).map((region) => [
-      region,
-      connectAtoll<S>({ regions: urls, nearest: region, token: atoll.token }),
-    ]),
-  );
+  const { perSecond, prepare, stepSeconds = 5, expect } = plan;
   const { token } = atoll;
+  const symptoms = new Symptoms();
+  const clients = new LoadClients<S>(atoll.regions, token, symptoms);
   const regions = Object.entries<string>(atoll.adminRegions).map(([region, url]) =>
     createRegionClient({ region, url, ...(token !== undefined && { token }) }),
   );
-  const closers: (() => unknown)[] = [...clients.values(), ...regions].map((client) => () => client.close());
+  const closers: (() => unknown)[] = [clients, ...regions].map((client) => () => client.close());
   try {
-    const monitor = monitorHealth(regions);
+    const monitor = monitorHealth(regions, symptoms);
     closers.unshift(() => monitor.stop());
     const phase = phasesShownBy(show, () => monitor.latest());
     if (prepare)
@@ -226,11 +238,17 @@ export async function rehearse<
         await requireHealth(regions);
         await prepareData(() => prepare(atoll, report), atoll);
       });
-    const load = new Load({ clients, perSecond, operations });
+    const load = new Load({
+      clients,
+      perSecond,
+      operations: operationsOf(plan.load),
+      onResponse: (sample) => symptoms.noteResponse(sample),
+    });
     closers.unshift(() => load.stop());
-    await phase('warming up', async () => {
+    const start = await phase('warming up', async () => {
       await load.warmUp(stepSeconds * 1000);
       await requireHealth(regions);
+      return readMembership(regions);
     });
     requireSuccess(load);
 
@@ -239,29 +257,34 @@ export async function rehearse<
     const hold = (): Promise<void> => phase('the load runs', (report) => countSeconds(stepSeconds, report));
     const fromMillis = await holdUntilSteady(load, perSecond, hold);
     const startedAt = new Date(Date.now() - (performance.now() - fromMillis)).toISOString();
-    const marks: StepMark[] = [];
+    symptoms.setUsual(measureOperations(load.samples, { fromMillis, untilMillis: Infinity }));
+    const ended: Recording['steps'][number][] = [];
     const knownAtRisk = new Set<string>();
-    for (const [step, work] of Object.entries(steps)) {
-      say(`${((performance.now() - fromMillis) / 1000).toFixed(1).padStart(6)} s  ${step}`);
-      const mark = await phase(step, (report) => runStep(step, async () => work(atoll, report)));
-      marks.push(mark);
-      if (mark.failure !== undefined) break;
-      await hold();
-      const atRisk = await phase('looking for writes at risk', () => findWritesAtRisk(regions, load.writes));
-      for (const write of atRisk) {
-        if (!knownAtRisk.has(write.mutationId)) mark.writesAtRisk.push(write);
-        knownAtRisk.add(write.mutationId);
+    const findNewAtRisk = async () => {
+      const atRisk = await findWritesAtRisk(regions, load.writes);
+      const added = atRisk.filter(({ mutationId }) => !knownAtRisk.has(mutationId));
+      for (const { mutationId } of added) knownAtRisk.add(mutationId);
+      return added;
+    };
+    for (const step of steps) {
+      say(`${((performance.now() - fromMillis) / 1000).toFixed(1).padStart(6)} s  ${step.name}`);
+      const result = await phase(step.name, (report) => runStep(step, { atoll, symptoms, report }));
+      if (result.failure !== undefined) {
+        ended.push({ ...result, writesAtRisk: [] });
+        break;
       }
+      await hold();
+      ended.push({ ...result, writesAtRisk: await phase('looking for writes at risk', findNewAtRisk) });
     }
-    const untilMillis = performance.now();
+    const period = { fromMillis, untilMillis: performance.now() };
     await phase('waiting for the last responses', () => load.stop());
 
-    const failure = marks.at(-1)?.failure;
-    const end =
-      failure === undefined ? await settle(atoll, regions, { load, startedAt, expect, phase }) : failure;
-    return reportOf(
-      { name, expect },
-      { startedAt, period: { fromMillis, untilMillis }, load, monitor, marks, end },
+    const writes = { acknowledged: load.writes, start, lastSeenMillis: monitor.lastSeenMillis };
+    const end = ended.at(-1)?.failure ?? (await settle(atoll, regions, { writes, startedAt, expect, phase }));
+    const { topologies } = start;
+    return buildReport(
+      { name, expect, token },
+      { topologies, startedAt, period, load, monitor, symptoms, steps: ended, end },
     );
   } finally {
     for (const close of closers) await close();
@@ -288,101 +311,6 @@ async function prepareData(
   }
 }
 
-/** The part of a load that does not depend on the schema. */
-type Measured = Pick<Load<unknown>, keyof Load<unknown>>;
-
-interface Measurement {
-  readonly startedAt: string;
-  readonly period: Period;
-  readonly load: Measured;
-  readonly monitor: HealthMonitor;
-  readonly marks: readonly StepMark[];
-  /** A sentence if a step failed, or if the regions did not converge. */
-  readonly end: NonNullable<DrillReport['end']> | string;
-}
-
-function reportOf(
-  { name, expect }: { readonly name: string; readonly expect: Expectations },
-  { startedAt, period, load, monitor, marks, end }: Measurement,
-): DrillReport {
-  const total = measure(load.samples, period);
-  const operations = measureOperations(load.samples, period);
-  const atEnd = typeof end !== 'string' && {
-    ...end,
-    lostWrites: new Set(end.lostWrites.map(({ mutationId }) => mutationId)).size,
-    differences: end.differences?.length,
-  };
-  const unordered = findNonLinearizable(load.observations);
-  const byOperation = Object.entries(operations).map(([operation, measured]) => {
-    const nonLinearizable = unordered.filter((one) => one.operation === operation).length;
-    return [operation, { ...measured, nonLinearizable }] as const;
-  });
-  const steps = marks.map((mark, index): StepReport => {
-    const own = {
-      fromMillis: mark.fromMillis,
-      untilMillis: marks[index + 1]?.fromMillis ?? period.untilMillis,
-    };
-    return {
-      name: mark.name,
-      atMillis: Math.round(mark.fromMillis - period.fromMillis),
-      tookMillis: mark.tookMillis,
-      detected: firstDetection(monitor, own),
-      ...measure(load.samples, own),
-      operations: measureOperations(load.samples, own),
-      writesAtRisk: mark.writesAtRisk,
-    };
-  });
-  const ofAll = { ...total, ...atEnd, nonLinearizable: unordered.length };
-  const checks = compare(expect, ofAll, Object.fromEntries(byOperation)).map((check) => locate(check, steps));
-  const failures = [
-    ...(typeof end === 'string' ? [end] : []),
-    ...checks.filter(({ passed }) => !passed).map(describeFailure),
-  ];
-  return {
-    name,
-    startedAt,
-    passed: failures.length === 0,
-    failures,
-    checks,
-    total: { ...total, acknowledgedWrites: load.writes.length },
-    operations,
-    steps,
-    errors: countErrors(load),
-    end: typeof end === 'string' ? null : end,
-    timeline: timelineOf(monitor.regions, { samples: load.samples, lags: monitor.lags }, period),
-  };
-}
-
-interface StepMark {
-  readonly name: string;
-  /** The start of the step, as a time of `performance.now()`. */
-  readonly fromMillis: number;
-  readonly tookMillis: number;
-  readonly writesAtRisk: WriteAtRisk[];
-  readonly failure?: string | undefined;
-}
-
-async function runStep(name: string, work: () => Promise<unknown>): Promise<StepMark> {
-  const fromMillis = performance.now();
-  const failure = await Promise.race([
-    work().then(
-      () => undefined,
-      (error: unknown) => `step "${name}" failed: ${messageOf(error)}`,
-    ),
-    sleep(stepMillisMax, `step "${name}" has not ended after ${stepMillisMax / 1000} s`, { ref: false }),
-  ]);
-  const tookMillis = Math.round(performance.now() - fromMillis);
-  return { name, fromMillis, tookMillis, writesAtRisk: [], failure };
-}
-
-function firstDetection(
-  { detections }: HealthMonitor,
-  { fromMillis, untilMillis }: Period,
-): StepReport['detected'] {
-  const first = detections.find(({ atMillis }) => atMillis >= fromMillis && atMillis < untilMillis);
-  return first ? { afterMillis: Math.round(first.atMillis - fromMillis), problem: first.problem } : null;
-}
-
 /** @throws DrillRejected */
 async function requireHealth(regions: readonly RegionClient[]): Promise<void> {
   const problems = await awaitHealth(regions, healthyMillisMax);
@@ -395,11 +323,7 @@ async function requireHealth(regions: readonly RegionClient[]): Promise<void> {
  * @returns when the last period began, which is measured as the time before the first step
  * @throws DrillRejected
  */
-async function holdUntilSteady(
-  load: Measured,
-  perSecond: number,
-  hold: () => Promise<void>,
-): Promise<number> {
+async function holdUntilSteady(load: AnyLoad, perSecond: number, hold: () => Promise<void>): Promise<number> {
   const deadline = performance.now() + steadyMillisMax;
   for (;;) {
     const fromMillis = performance.now();
@@ -413,7 +337,7 @@ async function holdUntilSteady(
   }
 }
 
-function requireSuccess(load: Measured): void {
+function requireSuccess(load: AnyLoad): void {
   const errors = Object.entries(countErrors(load));
   if (errors.length === 0) return;
   throw new DrillRejected(
@@ -421,34 +345,22 @@ function requireSuccess(load: Measured): void {
   );
 }
 
-const errorsMax = 20;
-
-function countErrors({ samples }: Measured): Readonly<Record<string, number>> {
-  const counts = new Map<string, number>();
-  for (const { error } of samples) {
-    if (error === undefined) continue;
-    const key = counts.has(error) || counts.size < errorsMax ? error : 'others';
-    counts.set(key, (counts.get(key) ?? 0) + 1);
-  }
-  return Object.fromEntries(counts);
-}
-
 /** Waits until all regions have everything, and then checks their data. Returns a sentence if they do not converge. */
-async function settle<S>(
+async function settle(
   atoll: Pick<ConnectedAtoll, 'converged'>,
   regions: readonly RegionClient[],
   {
-    load,
+    writes,
     startedAt,
     expect,
     phase,
   }: {
-    readonly load: Load<S>;
+    readonly writes: RecordedWrites;
     readonly startedAt: string;
     readonly expect: Expectations;
     readonly phase: RunPhase;
   },
-): Promise<Measurement['end']> {
+): Promise<Recording['end']> {
   const converge = () =>
     phase('waiting until the regions converge', () => atoll.converged({ withinMillis: convergedMillisMax }));
   const begun = performance.now();
@@ -468,9 +380,7 @@ async function settle<S>(
       first === undefined
         ? 0
         : await phase('counting conflicts', () => countConflicts(first, Date.parse(startedAt))),
-    lostWrites: await phase('looking for lost writes', (report) =>
-      findLostWrites(regions, load.writes, report),
-    ),
+    lostWrites: await phase('looking for lost writes', (report) => findLostWrites(regions, writes, report)),
     ...(expect.differences !== undefined && { differences: await findDifferences(regions, converge, phase) }),
     ...(expect.forks !== undefined && { forks: await phase('counting forks', () => countForks(regions)) }),
   };

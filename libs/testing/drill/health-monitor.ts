@@ -1,18 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readHealth, type RegionClient } from '@atoll/client/admin';
+import { readHealth, warningsOf, type RegionClient, type Topology } from '@atoll/client/admin';
 import type { LagSample } from './measure.js';
 import type { RegionsState } from './phases.js';
-
-/** A problem that a region began to report, or that it does not respond. */
-interface Detection {
-  readonly atMillis: number;
-  readonly problem: string;
-}
+import type { Symptoms } from './symptoms.js';
 
 export interface HealthMonitor {
   readonly regions: readonly string[];
   readonly lags: readonly LagSample[];
-  readonly detections: readonly Detection[];
+  /** The last time at which each database has answered, by its actor. */
+  readonly lastSeenMillis: ReadonlyMap<string, number>;
   latest(): RegionsState;
   stop(): void;
 }
@@ -26,22 +22,31 @@ const responseMillisMax = 1_500;
  * Asks every region for its problems, and how many of its events each other region has not confirmed. This also works while a
  * region is partitioned.
  */
-export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
+export function monitorHealth(regions: readonly RegionClient[], symptoms: Symptoms): HealthMonitor {
   const lags: LagSample[] = [];
-  const detections: Detection[] = [];
+  const lastSeenMillis = new Map<string, number>();
   /** The number of events that each region has not confirmed, by the region that reported it. */
   const unconfirmed = new Map<string, Map<string, number>>(regions.map(({ region }) => [region, new Map()]));
   const states = new Map<string, RegionsState>();
   let isRunning = true;
   const watch = async (source: RegionClient): Promise<void> => {
-    let known: readonly string[] = [];
+    let previous: Topology | undefined;
+    let hasResponded = true;
     while (isRunning) {
       const sentMillis = performance.now();
-      const { contact, state, links } = await healthOf(source);
+      const { contact, state, topology, links } = await healthOf(source);
       const atMillis = performance.now();
       const problems = [...contact, ...state];
-      for (const problem of problems) if (!known.includes(problem)) detections.push({ atMillis, problem });
-      known = problems;
+      // A busy machine can delay one response.
+      const isFirstMiss = topology === undefined && hasResponded;
+      hasResponded = topology !== undefined;
+      for (const text of [
+        ...(isFirstMiss ? [] : problems),
+        ...(topology ? otherSymptoms(topology, previous) : []),
+      ])
+        symptoms.note(text, atMillis);
+      previous = topology ?? previous;
+      if (topology && hasWorkingDatabase(topology)) lastSeenMillis.set(topology.actor, sentMillis);
       const behind = links
         .filter(({ removed }) => !removed)
         .flatMap(({ behindHere, behindThere }) => [behindHere ?? 0, behindThere ?? 0]);
@@ -64,7 +69,7 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
   return {
     regions: regions.map(({ region }) => region),
     lags,
-    detections,
+    lastSeenMillis,
     latest: () => ({
       problems: [...states.values()].flatMap(({ problems }) => problems),
       backlog: Math.max(0, ...[...states.values()].map(({ backlog }) => backlog)),
@@ -73,6 +78,22 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
       isRunning = false;
     },
   };
+}
+
+/** `pending` is counted in the database. */
+function hasWorkingDatabase({ state, problem, pending }: Topology): boolean {
+  return state === 'serving' && problem === null && pending !== null;
+}
+
+/** What shows a fault although nothing fails, such as a process that was replaced. */
+function otherSymptoms(topology: Topology, previous: Topology | undefined): readonly string[] {
+  const idsOf = (one: Topology | undefined) => one?.processes?.map(({ id }) => id);
+  const [before, now] = [idsOf(previous), idsOf(topology)];
+  const changed = before && now ? new Set(before).symmetricDifference(new Set(now)) : [];
+  return [
+    ...warningsOf(topology).map(({ text }) => text),
+    ...[...changed].map((id) => `process ${id} of ${topology.region} has started or stopped`),
+  ];
 }
 
 async function healthOf(source: RegionClient): ReturnType<typeof readHealth> {

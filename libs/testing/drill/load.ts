@@ -3,6 +3,7 @@ import type { AtollClient, Read, Written } from '@atoll/client';
 import { messageOf } from '@atoll/core/errors.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import type { Observation } from './linearizability.js';
+import type { LoadClients, Protection } from './load-clients.js';
 
 /** The properties that a read of any entity type has. */
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
@@ -25,18 +26,22 @@ export interface Sample {
   readonly error?: string;
   /** True if it returned an entity without a write that had been acknowledged before the request was sent. */
   readonly isStale?: boolean;
+  /** The number of acknowledged writes that it returned. */
+  readonly writes?: number;
 }
 
-export interface AcknowledgedWrite extends Written {
+export interface AcknowledgedWrite extends Written, Protection {
+  readonly operation: string;
   readonly atMillis: number;
 }
 
 export interface LoadOptions<S> {
-  /** The clients, by their nearest region. They take turns. */
-  readonly clients: ReadonlyMap<string, AtollClient<S>>;
+  /** They take turns. */
+  readonly clients: LoadClients<S>;
   readonly perSecond: number;
   /** The operations of the load, by name. They take turns. */
   readonly operations: Readonly<Record<string, Operation<S>>>;
+  readonly onResponse: (sample: Sample) => void;
 }
 
 export class Load<S> {
@@ -53,7 +58,7 @@ export class Load<S> {
   private running: Promise<void> | undefined;
 
   constructor(private readonly options: LoadOptions<S>) {
-    this.users = [...options.clients];
+    this.users = [...options.clients.clients];
     this.operations = Object.entries(options.operations);
   }
 
@@ -82,8 +87,9 @@ export class Load<S> {
 
   private async run(): Promise<void> {
     const intervalMillis = 1000 / this.options.perSecond;
-    for (let dueMillis = performance.now(); this.isRunning; dueMillis += intervalMillis) {
+    for (let dueMillis = performance.now(); ; dueMillis += intervalMillis) {
       await sleep(Math.max(0, dueMillis - performance.now()));
+      if (!this.isRunning) break;
       const sent = this.send(dueMillis).finally(() => this.inFlight.delete(sent));
       this.inFlight.add(sent);
     }
@@ -101,9 +107,11 @@ export class Load<S> {
       const results = [await request(atoll, turn)].flat();
       const sample = end();
       const isStale = results.some((one) => !isWrite(one) && this.versions.isStale(one, sentMillis));
-      for (const one of results.filter(isWrite)) {
+      const writes = results.filter(isWrite);
+      for (const one of writes) {
         this.versions.add(one, sample.endMillis);
-        this.writes.push({ ...one, atMillis: sample.endMillis });
+        const protection = this.options.clients.protectionOf(one.mutationId);
+        this.writes.push({ ...one, ...protection, operation, atMillis: sample.endMillis });
       }
       for (const one of results)
         this.observations.push({
@@ -114,10 +122,15 @@ export class Load<S> {
           sentMillis,
           endMillis: sample.endMillis,
         });
-      this.samples.push({ ...sample, ...(isStale && { isStale }) });
+      this.record({ ...sample, writes: writes.length, ...(isStale && { isStale }) });
     } catch (error) {
-      this.samples.push({ ...end(), error: messageOf(error) });
+      this.record({ ...end(), error: messageOf(error) });
     }
+  }
+
+  private record(sample: Sample): void {
+    this.samples.push(sample);
+    this.options.onResponse(sample);
   }
 }
 

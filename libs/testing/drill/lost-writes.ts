@@ -4,19 +4,20 @@ import type { RegionClient, WriteState } from '@atoll/client/admin';
 import type { AcknowledgedWrite } from './load.js';
 import type { ReportProgress } from './phases.js';
 
-/** An acknowledged write that a region does not have. */
-export interface LostWrite {
+/** An acknowledged write that only one region has. It would be lost if the database of that region were lost. */
+export interface WriteAtRisk {
   readonly type: string;
   readonly id: string;
   readonly mutationId: string;
   /** The region that acknowledged it. */
   readonly acknowledgedBy: string;
-  readonly missingIn: string;
-  readonly state: WriteState | 'unknown';
 }
 
-/** An acknowledged write that only one region has. It would be lost if the database of that region were lost. */
-export type WriteAtRisk = Omit<LostWrite, 'missingIn' | 'state'>;
+/** An acknowledged write, and the regions that do not know it or have discarded it. */
+export interface MissingWrite {
+  readonly write: AcknowledgedWrite;
+  readonly missingIn: readonly string[];
+}
 
 const parallelMax = 16;
 const keptStates: ReadonlySet<WriteState> = new Set([
@@ -28,19 +29,19 @@ const keptStates: ReadonlySet<WriteState> = new Set([
 ]);
 
 /** Looks up every acknowledged write in every region, after the regions have converged. */
-export async function findLostWrites(
+export async function findMissingWrites(
   regions: readonly RegionClient[],
-  writes: readonly Written[],
+  writes: readonly AcknowledgedWrite[],
   report?: ReportProgress,
-): Promise<readonly LostWrite[]> {
-  const lost: LostWrite[] = [];
+): Promise<readonly MissingWrite[]> {
+  const missingIn = new Map<AcknowledgedWrite, readonly string[]>();
   const total = regions.length * writes.length;
   let done = 0;
-  const lookUp = async (client: RegionClient, remaining: Iterator<Written>): Promise<void> => {
+  const lookUp = async (client: RegionClient, remaining: Iterator<AcknowledgedWrite>): Promise<void> => {
     for (let next = remaining.next(); next.done !== true; next = remaining.next()) {
       const state = await stateOf(client, next.value.mutationId);
       if (state === 'unknown' || !keptStates.has(state))
-        lost.push({ ...describe(next.value), missingIn: client.region, state });
+        missingIn.set(next.value, [...(missingIn.get(next.value) ?? []), client.region].sort());
       done += 1;
       report?.({ text: `${done} of ${total} lookups`, done, total });
     }
@@ -51,7 +52,7 @@ export async function findLostWrites(
       return Array.from({ length: parallelMax }, () => lookUp(client, remaining));
     }),
   );
-  return lost;
+  return writes.flatMap((write) => (missingIn.has(write) ? { write, missingIn: missingIn.get(write)! } : []));
 }
 
 /** Replication takes less. Newer writes are on their way. */
@@ -103,7 +104,7 @@ function describe({ type, id, mutationId, region }: Written): WriteAtRisk {
   return { type, id, mutationId, acknowledgedBy: region };
 }
 
-async function stateOf(client: RegionClient, mutationId: string): Promise<LostWrite['state']> {
+async function stateOf(client: RegionClient, mutationId: string): Promise<WriteState | 'unknown'> {
   try {
     return (await client.writeStatus(mutationId)).state;
   } catch (error) {

@@ -1,14 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import type { Written } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
 import { RequestRejected } from '@atoll/client';
 import { encodeVersion } from '@atoll/api/etag.js';
-import type { Sample } from './load.js';
+import type { AcknowledgedWrite, Sample } from './load.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
-import { findLostWrites, findWritesAtRisk } from './lost-writes.js';
+import { findMissingWrites, findWritesAtRisk } from './lost-writes.js';
 import { measure, measureOperations, timelineOf } from './measure.js';
-import { renderReport } from './report-html.js';
-import { compare, describeFailure, type DrillReport } from './report.js';
+import { compare, describeFailure } from './report.js';
 
 /** A request per 100 ms that takes 10 ms. */
 const steady = (region: string, from: number, until: number): Sample[] =>
@@ -31,6 +29,7 @@ describe('the numbers of a drill', () => {
     expect(measured).toEqual({
       requests: 47,
       failedRequests: 1,
+      acknowledgedWrites: 0,
       p50Millis: 10,
       p99Millis: 1310,
       longestPauseMillis: 1410,
@@ -70,15 +69,21 @@ describe('the numbers of a drill', () => {
       { region: 'eu', atMillis: 1100, events: 7 },
       { region: 'eu', atMillis: 1900, events: 4 },
     ];
-    expect(timelineOf(['eu'], { samples, lags }, { fromMillis: 0, untilMillis: 3000 })).toEqual({
-      eu: { responses: [10, 0, 6], errors: [0, 1, 0], behind: [null, 7, null] },
+    expect(timelineOf(['eu'], { samples, lags }, { fromMillis: 0, untilMillis: 6000 })).toEqual({
+      eu: {
+        responses: [10, 0, 6, 0, 0, 0],
+        errors: [0, 1, 0, 0, 0, 0],
+        slowestMillis: [10, 1310, 10, 0, 0, 0],
+        // A count stays valid between two health requests.
+        behind: [null, 7, 7, 7, 7, null],
+      },
     });
   });
 
   it('fail a drill if they are higher than expected, or were not measured', () => {
     const checks = compare(
       { failedRequests: 0, p99Millis: 300, lostWrites: 0 },
-      { failedRequests: 0, p99Millis: 412 },
+      { values: { failedRequests: 0, p99Millis: 412 } },
     );
     expect(checks.map(({ passed }) => passed)).toEqual([true, false, false]);
     expect(checks.slice(1).map(describeFailure)).toEqual([
@@ -88,11 +93,14 @@ describe('the numbers of a drill', () => {
   });
 
   it('can be expected of one operation', () => {
-    const expected = { longestPauseMillis: { 'strong writes': 10_000, reads: 100 } };
-    const operations = { 'strong writes': { longestPauseMillis: 10_500 }, reads: { longestPauseMillis: 90 } };
-    const failed = compare(expected, {}, operations).filter(({ passed }) => !passed);
+    const expected = { rtoMillis: { 'strong writes': 10_000, reads: 100 } };
+    const operations = {
+      'strong writes': { values: { rtoMillis: 10_500 } },
+      reads: { values: { rtoMillis: 90 } },
+    };
+    const failed = compare(expected, { values: {} }, operations).filter(({ passed }) => !passed);
     expect(failed.map(describeFailure)).toEqual([
-      'time to recover, strong writes: expected at most 10 s, measured 10.5 s',
+      'RTO, strong writes: expected at most 10 s, measured 10.5 s',
     ]);
   });
 });
@@ -106,7 +114,7 @@ function regionWith(region: string, states: Readonly<Record<string, string>>): R
   return { region, writeStatus } as unknown as RegionClient;
 }
 
-const writtenInUs = (mutationId: string): Written => ({
+const writtenInUs = (mutationId: string): AcknowledgedWrite => ({
   type: 'cart',
   id: '1',
   version: '',
@@ -115,12 +123,16 @@ const writtenInUs = (mutationId: string): Written => ({
   changed: true,
   replayed: false,
   region: 'us',
+  operation: 'writes',
+  acks: null,
+  isStrong: false,
+  atMillis: -Infinity,
 });
 
 it('an acknowledged write is at risk if no other region has it, also while another region is down', async () => {
   const down = { region: 'ap', writeStatus: () => Promise.reject(new Error('no response')) };
   const others = [regionWith('eu', { a: 'stored' }), down as unknown as RegionClient];
-  const writes = ['a', 'b'].map((id) => ({ ...writtenInUs(id), atMillis: -Infinity }));
+  const writes = ['a', 'b'].map(writtenInUs);
   const found = await findWritesAtRisk([regionWith('us', {}), ...others], writes);
   expect(found).toEqual([{ type: 'cart', id: '1', mutationId: 'b', acknowledgedBy: 'us' }]);
   expect(await findWritesAtRisk([regionWith('us', {}), others[1]!], writes)).toEqual([]);
@@ -143,83 +155,10 @@ it('a read is stale if it is missing a write that was acknowledged before it was
 
 it('an acknowledged write is lost if a region does not know it, or has discarded it', async () => {
   const states: Record<string, string> = { a: 'applied', b: 'discarded', c: 'superseded' };
-  const lost = await findLostWrites([regionWith('eu', states)], ['a', 'b', 'c', 'd'].map(writtenInUs));
-  expect(lost.map(({ mutationId, missingIn, state }) => [mutationId, missingIn, state])).toEqual([
-    ['b', 'eu', 'discarded'],
-    ['d', 'eu', 'unknown'],
+  const regions = [regionWith('us', { ...states, b: 'applied' }), regionWith('eu', states)];
+  const missing = await findMissingWrites(regions, ['a', 'b', 'c', 'd'].map(writtenInUs));
+  expect(missing.map(({ write, missingIn }) => [write.mutationId, missingIn])).toEqual([
+    ['b', ['eu']],
+    ['d', ['eu', 'us']],
   ]);
-});
-
-describe('the HTML of a report', () => {
-  const total = {
-    requests: 1,
-    failedRequests: 0,
-    staleReads: 0,
-    p50Millis: 1,
-    p99Millis: 1,
-    longestPauseMillis: 1,
-  };
-  const report: DrillReport = {
-    name: '<b>eu</b> dies',
-    startedAt: '2026-01-01T00:00:00.000Z',
-    passed: true,
-    failures: [],
-    checks: [],
-    total: { ...total, acknowledgedWrites: 1 },
-    operations: {},
-    steps: [
-      {
-        name: 'eu "dies"',
-        atMillis: 1000,
-        tookMillis: 5,
-        ...total,
-        detected: null,
-        operations: {},
-        writesAtRisk: [],
-      },
-    ],
-    errors: {},
-    end: { convergedMillis: 1, conflicts: 0, lostWrites: [] },
-    timeline: { us: { responses: [1, 2], errors: [0, 0], behind: [null, 3] } },
-  };
-
-  it('escapes names, and needs no other files', () => {
-    const html = renderReport(report);
-    expect(html).toContain('&#60;b&#62;eu&#60;/b&#62; dies');
-    expect(html).toContain('points="1.5,2 1.5,2"');
-    expect(html).not.toMatch(/<script|<link|src=|url\(|https?:/);
-  });
-
-  it('has every number that can be expected, of all requests and of each operation', () => {
-    const numbers = (from: number) => ({
-      requests: 1,
-      p50Millis: 1,
-      longestPauseMillis: from,
-      p99Millis: from + 1,
-      failedRequests: from + 2,
-      staleReads: from + 3,
-    });
-    const html = renderReport({
-      ...report,
-      total: { ...numbers(110), acknowledgedWrites: 1 },
-      operations: { writes: numbers(120), reads: numbers(130) },
-      steps: report.steps.map((step) => ({
-        ...step,
-        ...numbers(140),
-        operations: { writes: numbers(150), reads: numbers(160) },
-      })),
-    });
-    const cells = [...html.matchAll(/<td>([^<]*)<\/td>/g)].map(([, cell]) => cell);
-    for (const from of [110, 120, 130, 140, 150, 160])
-      expect(cells).toEqual(
-        expect.arrayContaining([`${from} ms`, `${from + 1} ms`, `${from + 2}`, `${from + 3}`]),
-      );
-  });
-
-  it('says what to do next if a number is higher than expected, or if the drill did not reach its end', () => {
-    const check = { name: 'lostWrites', expectedAtMost: 0, measured: 3, passed: false } as const;
-    expect(renderReport(report)).not.toContain('What to do next');
-    expect(renderReport({ ...report, checks: [check] })).toContain('Report this as a bug of Atoll');
-    expect(renderReport({ ...report, end: null })).toContain('did not reach its end');
-  });
 });

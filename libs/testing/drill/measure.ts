@@ -4,6 +4,7 @@ import type { Sample } from './load.js';
 export interface Measured {
   readonly requests: number;
   readonly failedRequests: number;
+  readonly acknowledgedWrites: number;
   /** The median latency of the requests that succeeded. */
   readonly p50Millis: number;
   readonly p99Millis: number;
@@ -34,6 +35,7 @@ export function measure(samples: readonly Sample[], { fromMillis, untilMillis }:
   return {
     requests: due.length,
     failedRequests: due.length - succeeded.length,
+    acknowledgedWrites: due.reduce((sum, { writes = 0 }) => sum + writes, 0),
     p50Millis: at(0.5),
     p99Millis: at(0.99),
     longestPauseMillis: Math.round(
@@ -88,6 +90,13 @@ function longestPause(samples: readonly Sample[], { fromMillis, untilMillis }: P
   return longest;
 }
 
+/** Whether the last response of each operation to the clients of each region was a success. If not, a pause has not ended. */
+export function haveRecovered(samples: readonly Sample[]): boolean {
+  const byEnd = samples.toSorted((a, b) => a.endMillis - b.endMillis);
+  const last = new Map(byEnd.map(({ region, operation, error }) => [`${region} ${operation}`, error]));
+  return [...last.values()].every((error) => error === undefined);
+}
+
 interface OpenPause {
   readonly beganMillis: number;
   /** The time of the last failed request. */
@@ -105,9 +114,14 @@ export interface LagSample {
 export interface RegionTimeline {
   readonly responses: readonly number[];
   readonly errors: readonly number[];
-  /** Events that the region had not received; `null` while no other region responded. */
+  /** The latency of the slowest request that was due in this second, whether it succeeded or failed. */
+  readonly slowestMillis: readonly number[];
+  /** Events that the region had not received; `null` while no other region knew that. */
   readonly behind: readonly (number | null)[];
 }
+
+/** A count of missing events is valid until the next one, which normally arrives within this time. */
+const lagValidSeconds = 3;
 
 /** Builds the timeline of each region. Requests count for the region nearest to the client, in the second of the response. */
 export function timelineOf(
@@ -121,19 +135,29 @@ export function timelineOf(
   const timelines = regions.map((region) => {
     const responses = Array<number>(seconds).fill(0);
     const errors = Array<number>(seconds).fill(0);
-    const behind = Array<number | null>(seconds).fill(null);
-    for (const sample of samples) {
+    const slowestMillis = Array<number>(seconds).fill(0);
+    const counted = Array<number | null>(seconds).fill(null);
+    for (const sample of samples.filter((one) => one.region === region)) {
+      const dueSecond = secondOf(sample.dueMillis);
+      const slowest = slowestMillis[dueSecond];
+      if (slowest !== undefined)
+        slowestMillis[dueSecond] = Math.max(slowest, Math.round(sample.endMillis - sample.dueMillis));
       const second = secondOf(sample.endMillis);
-      if (sample.region !== region || second < 0 || second >= seconds) continue;
+      if (second < 0 || second >= seconds) continue;
       const counts = sample.error === undefined ? responses : errors;
       counts[second] = (counts[second] ?? 0) + 1;
     }
     for (const { events, atMillis, ...lag } of lags) {
       const second = secondOf(atMillis);
       if (lag.region !== region || second < 0 || second >= seconds) continue;
-      behind[second] = Math.max(behind[second] ?? 0, events);
+      counted[second] = Math.max(counted[second] ?? 0, events);
     }
-    return [region, { responses, errors, behind }] as const;
+    const behind = counted.map(
+      (_, second) =>
+        counted.slice(Math.max(0, second - lagValidSeconds), second + 1).findLast((one) => one !== null) ??
+        null,
+    );
+    return [region, { responses, errors, slowestMillis, behind }] as const;
   });
   return Object.fromEntries(timelines);
 }

@@ -5,12 +5,15 @@ import { dirname } from 'node:path';
 import type { Readable } from 'node:stream';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { identify, killTree, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
+import { hideVariables } from './hide-secrets.js';
 
 /** A fault of a real deployment: a shell command, and the one that ends what it does. */
 export interface Fault {
   readonly run: string;
   /** Must also succeed if `run` was interrupted, or did nothing. */
   readonly revert: string;
+  /** Without it, the drill fails if no region and no client notices the fault. */
+  readonly mayGoUnnoticed?: boolean;
 }
 
 /** The stored data with which the next run of a drill can end a fault. */
@@ -142,7 +145,7 @@ export class PendingReverts {
   private async save(): Promise<void> {
     if (this.pending.length === 0) return rm(this.file, { force: true });
     const next = `${this.file}.new`;
-    await writeFile(next, JSON.stringify(this.pending, null, 2), { flush: true });
+    await writeFile(next, JSON.stringify(this.pending, null, 2), { flush: true, mode: 0o600 });
     await rename(next, this.file);
   }
 }
@@ -166,6 +169,8 @@ async function problemOf(
   // What the command has started in the background may keep them open.
   for (const stream of streams) stream.destroy();
   if (code === 0) return undefined;
-  const reason = output.trim();
+  // The start of a long output is cut off, perhaps in the middle of a secret.
+  const whole = output.length < outputMax ? output : output.replace(/^\S*/, '');
+  const reason = hideVariables(whole, command).trim();
   return `"${command}" ended with ${code ?? signal}${reason === '' ? '' : `: ${reason}`}`;
 }

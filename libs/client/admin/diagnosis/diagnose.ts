@@ -115,7 +115,10 @@ export function hasMixedVersions(topologies: readonly Pick<Topology, 'version' |
 }
 
 /** The version of each process that responds. */
-function versionsOf({ version, processes }: Pick<Topology, 'version' | 'processes'>): readonly string[] {
+export function versionsOf({
+  version,
+  processes,
+}: Pick<Topology, 'version' | 'processes'>): readonly string[] {
   const known = (processes ?? []).flatMap((process) => process.version ?? []);
   return known.length > 0 ? known : [version];
 }
