@@ -1,5 +1,5 @@
-# The service of one region, and `atoll` for its operators. The image has no settings and no entity types: mount them,
-# and add `--settings FILE` (docs/operating/deployment.md).
+# The service of one region, and `atoll` for its operators. The image has no settings and no default schema: mount them,
+# and add `--settings FILE` (docs/operating/deployment.md). Only docker-compose.yml selects the schema in /app/example.
 FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \
@@ -33,6 +33,8 @@ RUN cp -r /build /app \
 COPY . .
 RUN node scripts/build-region.mjs \
   && node scripts/build-image-cli.mjs \
+  && node_modules/.bin/rolldown apps/demo/tour/atoll.config.ts --no-tsconfig --platform node --external @atoll/schema --minify \
+    --file /app/example/atoll.config.mjs \
   && chmod +x apps/cli/dist/image-bundle/atoll.js \
   && rm -f apps/region/dist/bundle/*.map apps/region/dist/bundle/memory* \
   && cp -r --parents LICENSE apps/region/dist/bundle apps/cli/dist/image-bundle libs/api/proto /app

@@ -1,23 +1,13 @@
 # Three regions, each with its own Postgres, Kafka broker and service. test/containers/compose.spec.ts runs the commands below.
 #
-# Prepare, once. .env gets random passwords, tokens and keys. The entity types are those of the tour; for your own schema, run
-# `schema update` first.
-#   npm ci
-#   node scripts/compose-env.mjs
-#   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
+# Start http://localhost:7410 (us), 7411 (eu) and 7412 (ap), with the schema apps/demo/tour/atoll.config.ts. The first start builds
+# the image and creates random secrets. The brokers are at 127.0.0.1:7450, 7451 and 7452, without a login.
+#   docker compose up --wait
 #
-# Without access to an image registry, also build Postgres and Kafka:
-#   scripts/images.sh
-#   echo ATOLL_POSTGRES_IMAGE=localhost/atoll-postgres:local >> .env
-#   echo ATOLL_KAFKA_IMAGE=localhost/atoll-kafka:local >> .env
-#
-# Start http://localhost:7410 (us), 7411 (eu) and 7412 (ap). The brokers are at 127.0.0.1:7450, 7451 and 7452, without a login.
-#   docker compose up --build --wait
-#
-# Use the regions. .env has their addresses and the tokens.
-#   node --env-file=.env bin/atoll.js change cart 1 --increment lines/tea=2 --region us
-#   node --env-file=.env bin/atoll.js wait --converged
-#   node --env-file=.env bin/atoll.js get cart 1 --region eu
+# Use the regions, with the CLI in a container.
+#   docker compose run --rm atoll change cart 1 --increment lines/tea=2 --region us
+#   docker compose run --rm atoll wait --converged
+#   docker compose run --rm atoll get cart 1 --region eu
 #
 # Partition eu. Each region has its own network, and reaches the others only through atoll-between.
 #   docker network disconnect atoll-between $(docker compose ps -q region-eu)
@@ -27,23 +17,49 @@
 #   docker network connect --alias region-eu atoll-between $(docker compose ps -q region-eu)
 #   docker network connect --alias kafka-eu atoll-between $(docker compose ps -q kafka-eu)
 #
-# Stop. The data stays, unless you add --volumes.
+# Get the admin token, for programs on the host.
+#   export ATOLL_TOKEN=$(docker compose run --rm -T --entrypoint cat atoll /run/secrets/admin-token)
+#
+# Open the console, at the address that it prints. This needs the token, and Node on the host.
+#   npm ci
+#   node bin/atoll.js console --endpoint us=http://127.0.0.1:7410 eu=http://127.0.0.1:7411 ap=http://127.0.0.1:7412
+#
+# Build your own schema, here ./atoll.config.ts, and restart the regions with it. This needs Node on the host too. If the schema
+# contradicts the stored data, the regions do not start: delete the data as shown under "Stop".
+#   npm ci
+#   echo ATOLL_SCHEMA=/compose/atoll.config.js >> .env
+#   node bin/atoll.js schema update atoll.config.ts
+#   node bin/atoll.js build atoll.config.ts --out deploy/compose/atoll.config.js
+#   docker compose up --wait --force-recreate region-us region-eu region-ap
+#
+# Stop. The data and the secrets stay, unless you add --volumes.
 #   docker compose down
+#
+# Without access to an image registry, build stand-ins for Postgres and Kafka before the first start:
+#   scripts/images.sh
+#   echo ATOLL_POSTGRES_IMAGE=localhost/atoll-postgres:local >> .env
+#   echo ATOLL_KAFKA_IMAGE=localhost/atoll-kafka:local >> .env
 #
 # Add `--profile dashboard` after `docker compose` for Prometheus, and for Grafana at http://localhost:3000. They need a registry.
 #
-# ATOLL_POSTGRES_IMAGE, ATOLL_KAFKA_IMAGE, ATOLL_PROMETHEUS_IMAGE and ATOLL_GRAFANA_IMAGE select other images. So does
-# ATOLL_REGION_IMAGE; leave out --build then, which would replace that image.
+# After you update the clone, add --build to `up`. ATOLL_POSTGRES_IMAGE, ATOLL_KAFKA_IMAGE, ATOLL_PROMETHEUS_IMAGE and
+# ATOLL_GRAFANA_IMAGE select other images. So does ATOLL_REGION_IMAGE; leave out --build then, which would replace that image.
+
+# `up --wait` accepts that a service has exited only if another service depends on it with this condition.
+x-after-secrets: &after-secrets
+  secrets: { condition: service_completed_successfully }
 
 x-postgres: &postgres
   image: ${ATOLL_POSTGRES_IMAGE:-postgres:18}
   restart: unless-stopped
+  depends_on: *after-secrets
   environment:
-    POSTGRES_PASSWORD: ${ATOLL_POSTGRES_PASSWORD:?run node scripts/compose-env.mjs first}
+    POSTGRES_PASSWORD_FILE: /run/secrets/password
     # The same in every version of the image, whose defaults differ.
     PGDATA: /var/lib/postgresql/atoll
+  # Postgres logs FATAL for a connection during its start, and for one as root, which runs this check.
   healthcheck:
-    test: [CMD, pg_isready, -q, -h, 127.0.0.1]
+    test: [CMD-SHELL, 'grep -qs ^ready "$$PGDATA/postmaster.pid" && pg_isready -q -h 127.0.0.1 -U postgres']
     interval: 2s
     timeout: 3s
     start_period: 60s
@@ -76,9 +92,10 @@ x-kafka-environment: &kafka-environment
   KAFKA_HEAP_OPTS: -Xms64m -Xmx256m
 
 x-region: &region
-  image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
+  image: &region-image ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
+  # The service `secrets` builds or pulls the image.
+  pull_policy: never
   restart: unless-stopped
-  configs: [{ source: schema, target: /etc/atoll/atoll.config.js }]
   # The image checks only that the process lives. `up --wait` must also wait until the region accepts writes.
   healthcheck:
     test: [CMD, node, /app/apps/region/dist/bundle/health-check.js, /readyz]
@@ -87,18 +104,51 @@ x-region: &region
     start_period: 60s
 
 x-region-environment: &region-environment
-  ATOLL_CONFIG: /etc/atoll/atoll.config.js
+  ATOLL_CONFIG: ${ATOLL_SCHEMA:-/app/example/atoll.config.mjs}
+  # The keys, the hashes of the tokens, and the URL of Postgres.
+  ATOLL_SETTINGS: /run/secrets/settings.yaml
   # The containers have no memory limit, from which it would follow.
   ATOLL_MEMORY_MEBIBYTES: '1024'
-  ATOLL_TOKENS: ${ATOLL_TOKENS:?run node scripts/compose-env.mjs first}
-  ATOLL_PEER_KEYS: ${ATOLL_PEER_KEYS:?run node scripts/compose-env.mjs first}
-  ATOLL_PUBLIC_KEYS: ${ATOLL_PUBLIC_KEYS:?delete .env and run node scripts/compose-env.mjs}
 
 services:
+  # Writes the secrets of each container to a separate volume, and exits.
+  secrets:
+    image: *region-image
+    build: .
+    user: root
+    entrypoint: [node, /compose/create-secrets.mjs]
+    healthcheck: { disable: true }
+    network_mode: none
+    volumes:
+      - ./deploy/compose:/compose:ro
+      - secrets-original:/secrets/original
+      - secrets-postgres-us:/secrets/postgres-us
+      - secrets-region-us:/secrets/region-us
+      - secrets-postgres-eu:/secrets/postgres-eu
+      - secrets-region-eu:/secrets/region-eu
+      - secrets-postgres-ap:/secrets/postgres-ap
+      - secrets-region-ap:/secrets/region-ap
+      - secrets-atoll:/secrets/atoll
+      - secrets-prometheus:/secrets/prometheus
+
+  # The CLI. It reaches all regions, also during a partition. Because of the profile, `up` does not start it.
+  atoll:
+    profiles: [cli]
+    image: *region-image
+    pull_policy: never
+    entrypoint: [atoll]
+    # Without an init process, Ctrl-C would not end a command.
+    init: true
+    healthcheck: { disable: true }
+    environment: { ATOLL_OPERATOR_SETTINGS: /compose/operator.yaml }
+    volumes: ['secrets-atoll:/run/secrets:ro', './deploy/compose:/compose:ro']
+    networks: [us, eu, ap]
+
   postgres-us:
     <<: *postgres
     volumes:
       - postgres-us:/var/lib/postgresql
+      - secrets-postgres-us:/run/secrets:ro
       - ./deploy/postgres:/docker-entrypoint-initdb.d:ro
     networks: [us]
 
@@ -115,19 +165,17 @@ services:
 
   region-us:
     <<: *region
-    # For all regions. With `build` in each, the image is built three times.
-    build: .
     depends_on:
+      <<: *after-secrets
       postgres-us: { condition: service_healthy }
       kafka-us: { condition: service_healthy }
     environment:
       <<: *region-environment
       ATOLL_REGION: us
-      ATOLL_SIGNING_KEY: ${ATOLL_SIGNING_KEY_US}
-      ATOLL_POSTGRES_URL: postgres://atoll:${ATOLL_POSTGRES_PASSWORD}@postgres-us:5432/atoll
       ATOLL_KAFKA: us=kafka-us.local:9092;eu=kafka-eu:9094;ap=kafka-ap:9094
       ATOLL_PEERS: eu=region-eu:7420;ap=region-ap:7420
       ATOLL_ADVERTISE: region-us.local:7420
+    volumes: ['secrets-region-us:/run/secrets:ro', './deploy/compose:/compose:ro']
     ports: ['127.0.0.1:7410:7410', '127.0.0.1:7420:7420']
     networks:
       us: { aliases: [region-us.local] }
@@ -137,6 +185,7 @@ services:
     <<: *postgres
     volumes:
       - postgres-eu:/var/lib/postgresql
+      - secrets-postgres-eu:/run/secrets:ro
       - ./deploy/postgres:/docker-entrypoint-initdb.d:ro
     networks: [eu]
 
@@ -154,16 +203,16 @@ services:
   region-eu:
     <<: *region
     depends_on:
+      <<: *after-secrets
       postgres-eu: { condition: service_healthy }
       kafka-eu: { condition: service_healthy }
     environment:
       <<: *region-environment
       ATOLL_REGION: eu
-      ATOLL_SIGNING_KEY: ${ATOLL_SIGNING_KEY_EU}
-      ATOLL_POSTGRES_URL: postgres://atoll:${ATOLL_POSTGRES_PASSWORD}@postgres-eu:5432/atoll
       ATOLL_KAFKA: us=kafka-us:9094;eu=kafka-eu.local:9092;ap=kafka-ap:9094
       ATOLL_PEERS: us=region-us:7420;ap=region-ap:7420
       ATOLL_ADVERTISE: region-eu.local:7420
+    volumes: ['secrets-region-eu:/run/secrets:ro', './deploy/compose:/compose:ro']
     ports: ['127.0.0.1:7411:7410', '127.0.0.1:7421:7420']
     networks:
       eu: { aliases: [region-eu.local] }
@@ -173,6 +222,7 @@ services:
     <<: *postgres
     volumes:
       - postgres-ap:/var/lib/postgresql
+      - secrets-postgres-ap:/run/secrets:ro
       - ./deploy/postgres:/docker-entrypoint-initdb.d:ro
     networks: [ap]
 
@@ -190,16 +240,16 @@ services:
   region-ap:
     <<: *region
     depends_on:
+      <<: *after-secrets
       postgres-ap: { condition: service_healthy }
       kafka-ap: { condition: service_healthy }
     environment:
       <<: *region-environment
       ATOLL_REGION: ap
-      ATOLL_SIGNING_KEY: ${ATOLL_SIGNING_KEY_AP}
-      ATOLL_POSTGRES_URL: postgres://atoll:${ATOLL_POSTGRES_PASSWORD}@postgres-ap:5432/atoll
       ATOLL_KAFKA: us=kafka-us:9094;eu=kafka-eu:9094;ap=kafka-ap.local:9092
       ATOLL_PEERS: us=region-us:7420;eu=region-eu:7420
       ATOLL_ADVERTISE: region-ap.local:7420
+    volumes: ['secrets-region-ap:/run/secrets:ro', './deploy/compose:/compose:ro']
     ports: ['127.0.0.1:7412:7410', '127.0.0.1:7422:7420']
     networks:
       ap: { aliases: [region-ap.local] }
@@ -210,8 +260,13 @@ services:
     profiles: [dashboard]
     image: ${ATOLL_PROMETHEUS_IMAGE:-prom/prometheus:v3.16.0}
     restart: unless-stopped
-    volumes: ['./deploy/prometheus:/etc/prometheus:ro', 'prometheus:/prometheus']
-    secrets: [metrics-token]
+    # The default of the image, and the owner of the token.
+    user: nobody
+    depends_on: *after-secrets
+    volumes:
+      - prometheus:/prometheus
+      - secrets-prometheus:/run/secrets:ro
+      - ./deploy/prometheus:/etc/prometheus:ro
     ports: ['127.0.0.1:9090:9090']
     networks: [default, us, eu, ap]
 
@@ -228,12 +283,6 @@ services:
     volumes: ['./deploy/grafana:/etc/grafana/provisioning:ro']
     ports: ['127.0.0.1:3000:3000']
 
-configs:
-  schema: { file: ./dist/atoll.config.js }
-
-secrets:
-  metrics-token: { environment: ATOLL_METRICS_TOKEN }
-
 volumes:
   prometheus:
   postgres-us:
@@ -242,6 +291,15 @@ volumes:
   kafka-eu:
   postgres-ap:
   kafka-ap:
+  secrets-original:
+  secrets-postgres-us:
+  secrets-region-us:
+  secrets-postgres-eu:
+  secrets-region-eu:
+  secrets-postgres-ap:
+  secrets-region-ap:
+  secrets-atoll:
+  secrets-prometheus:
 
 networks:
   us:

@@ -294,7 +294,7 @@ const startedLines: Readonly<Record<Server, string>> = {
 
 /** Succeeds in the container of a server when that is ready again. */
 const readyCommands: Readonly<Record<Server, string>> = {
-  postgres: 'pg_isready -q -h 127.0.0.1',
+  postgres: 'pg_isready -q -h 127.0.0.1 -U postgres',
   kafka: "bash -c 'exec 3<>/dev/tcp/127.0.0.1/9092'",
 };
 

@@ -27,10 +27,15 @@ function unknownOf(variables: Variables): readonly string[] {
   return Object.keys(variables).filter((name) => name.startsWith('ATOLL_') && !known.includes(name));
 }
 
+interface Service {
+  readonly image: string;
+  readonly environment: Variables;
+  readonly volumes?: readonly string[];
+  readonly ports?: readonly string[];
+}
+
 interface Compose {
-  readonly services: Readonly<
-    Record<string, { readonly image: string; readonly environment: Variables; readonly volumes?: string[] }>
-  >;
+  readonly services: Readonly<Record<string, Service>>;
 }
 
 it('the build of the image gets no secrets, in any folder', () => {
@@ -41,18 +46,42 @@ describe('docker-compose.yml', () => {
   /** The Compose file with the variables of .env, as `docker compose config` prints it. */
   function composeWith(env: Variables): Compose {
     const text = textOf('docker-compose.yml').replace(
-      /\$\{(\w+)(?::-([^}]*)|:\?[^}]*)?\}/g,
+      /\$\{(\w+)(?::-([^}]*))?\}/g,
       (_all, name: string, fallback = '') => env[name] ?? fallback,
     );
     return parse(text, { merge: true }) as Compose;
   }
-  const { services } = composeWith({ ATOLL_POSTGRES_PASSWORD: 'secret' });
+  const { services } = composeWith({});
 
   it.each(['us', 'eu', 'ap'])('has valid settings for region %s', async (region) => {
     const variables = { ...ofImage, ...services[`region-${region}`]?.environment };
-    expect(unknownOf(variables)).toEqual([]);
-    const secrets = { ...keyEnvironment(region, keys), ATOLL_TOKENS: tokens };
+    expect(unknownOf(variables)).toEqual(['ATOLL_SETTINGS']);
+    // In place of the settings file, which only the container has.
+    const secrets = {
+      ...keyEnvironment(region, keys),
+      ATOLL_TOKENS: tokens,
+      ATOLL_POSTGRES_URL: 'postgres://atoll:secret@postgres/atoll',
+      ATOLL_SETTINGS: '',
+    };
     expect(await readSettings({ ...variables, ...secrets })).toMatchObject({ region });
+  });
+
+  it('selects the example schema, which is no default of the image', () => {
+    expect(textOf('Dockerfile')).toContain(`--file ${services['region-us']?.environment['ATOLL_CONFIG']} `);
+    expect(ofImage).not.toHaveProperty('ATOLL_CONFIG');
+  });
+
+  it('mounts no secrets of another service', () => {
+    const { secrets: _writer, ...readers } = services;
+    for (const [name, { volumes = [] }] of Object.entries(readers)) {
+      const own = /^(kafka|grafana)/.test(name) ? [] : [`secrets-${name}:/run/secrets:ro`];
+      expect(volumes.filter((volume) => volume.startsWith('secrets-'))).toEqual(own);
+    }
+  });
+
+  it('publishes ports only on loopback', () => {
+    const ports = Object.values(services).flatMap((service) => service.ports ?? []);
+    expect(new Set(ports.map((port) => port.split(':')[0]))).toEqual(new Set(['127.0.0.1']));
   });
 
   it('uses the official images, or those that are named', () => {
