@@ -146,7 +146,7 @@ it('Docker Compose runs three regions, which converge after a partition and keep
   context.onTestFinished(async ({ task }) => {
     if (task.result?.state === 'fail') process.stdout.write(await run('docker compose logs --tail 20'));
     await run(`docker compose --profile '*' down --volumes --timeout 0`);
-    await run('docker image rm --force --no-prune $ATOLL_REGION_IMAGE');
+    await run('docker image rm --force $ATOLL_REGION_IMAGE');
   });
 
   await run(commandsOf('Start'));

@@ -196,7 +196,7 @@ describe('the image of a region', () => {
     });
   }
 
-  it('has no entity types, and says so without ATOLL_CONFIG', () => {
+  it('has no default schema, and says so without ATOLL_CONFIG', () => {
     const { status, stderr } = runImage([]);
     expect(stderr).toMatch(/^ATOLL_CONFIG is missing: a region needs the schema .*`atoll build`/m);
     expect(status).toBe(1);
