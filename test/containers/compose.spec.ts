@@ -124,7 +124,7 @@ async function expectNoFatalInPostgres(clone: Clone): Promise<void> {
 }
 
 async function statusOf(path: string, token = ''): Promise<readonly number[]> {
-  const headers = token === '' ? {} : { authorization: `Bearer ${token}` };
+  const headers: Record<string, string> = token === '' ? {} : { authorization: `Bearer ${token}` };
   const responses = ports.map((port) => fetch(`http://127.0.0.1:${port}${path}`, { headers }));
   return (await Promise.all(responses)).map(({ status }) => status);
 }
