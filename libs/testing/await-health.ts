@@ -4,8 +4,8 @@ import { AtollError, findProblems, readLinks, type RegionClient } from '@atoll/c
 const pollMillis = 50;
 /** Well below the silence after which a region rejects strong requests. */
 const heartbeatAgeMillisMax = 1_000;
-/** Above that silence, which is the election timeout of 2 s. */
-const silenceMillisMin = 2_500;
+/** Above that silence, which is the election timeout of 2 s, and above the 3 s after which the status shows a partition. */
+const silenceMillisMin = 3_100;
 /** Other faults can keep two regions apart, and a concurrent `heal` can connect them. */
 const linksMillisMax = 5_000;
 

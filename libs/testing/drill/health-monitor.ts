@@ -89,10 +89,11 @@ function hasWorkingDatabase({ state, problem, pending }: Topology): boolean {
 function otherSymptoms(topology: Topology, previous: Topology | undefined): readonly string[] {
   const idsOf = (one: Topology | undefined) => one?.processes?.map(({ id }) => id);
   const [before, now] = [idsOf(previous), idsOf(topology)];
-  const changed = before && now ? new Set(before).symmetricDifference(new Set(now)) : [];
+  const changed =
+    before && now ? [...before, ...now].filter((id) => before.includes(id) !== now.includes(id)) : [];
   return [
     ...warningsOf(topology).map(({ text }) => text),
-    ...[...changed].map((id) => `process ${id} of ${topology.region} has started or stopped`),
+    ...changed.map((id) => `process ${id} of ${topology.region} has started or stopped`),
   ];
 }
 
