@@ -1,4 +1,5 @@
 # Three regions, each with its own Postgres, Kafka broker and service. test/containers/compose.spec.ts runs the commands below.
+# They are for a POSIX shell. On Windows, use WSL or Git Bash.
 #
 # Start http://localhost:7410 (us), 7411 (eu) and 7412 (ap), with the schema apps/demo/tour/atoll.config.ts. The first start builds
 # the image and creates random secrets. The brokers are at 127.0.0.1:7450, 7451 and 7452, without a login.
@@ -18,18 +19,19 @@
 #   docker network connect --alias kafka-eu atoll-between $(docker compose ps -q kafka-eu)
 #
 # Get the admin token, for programs on the host.
-#   export ATOLL_TOKEN=$(docker compose run --rm -T --entrypoint cat atoll /run/secrets/admin-token)
+#   export ATOLL_TOKEN=$(docker compose run --rm -T --entrypoint sh atoll -c 'cat /run/secrets/admin-token')
 #
 # Open the console, at the address that it prints. This needs the token, and Node on the host.
 #   npm ci
 #   node bin/atoll.js console --endpoint us=http://127.0.0.1:7410 eu=http://127.0.0.1:7411 ap=http://127.0.0.1:7412
 #
-# Build your own schema, here ./atoll.config.ts, and restart the regions with it. This needs Node on the host too. If the schema
-# contradicts the stored data, the regions do not start: delete the data as shown under "Stop".
+# Build your own schema, after you have written it to ./atoll.config.ts, and restart the regions with it. This needs Node on the
+# host too. If the schema contradicts the stored data, the regions do not start: delete the data as shown under "Stop". To return
+# to the example, remove ATOLL_SCHEMA from .env.
 #   npm ci
-#   echo ATOLL_SCHEMA=/compose/atoll.config.js >> .env
-#   node bin/atoll.js schema update atoll.config.ts
-#   node bin/atoll.js build atoll.config.ts --out deploy/compose/atoll.config.js
+#   node bin/atoll.js schema update atoll.config.ts &&
+#   node bin/atoll.js build atoll.config.ts --out deploy/compose/atoll.config.js &&
+#   echo ATOLL_SCHEMA=/compose/atoll.config.js >> .env &&
 #   docker compose up --wait --force-recreate region-us region-eu region-ap
 #
 # Stop. The data and the secrets stay, unless you add --volumes.

@@ -41,7 +41,16 @@ function writeSecret(path, userId, text) {
 }
 
 const original = '/secrets/original/secrets.json';
-if (!existsSync(original)) writeSecret(original, userIds.root, JSON.stringify(createSecrets()));
+if (!existsSync(original)) {
+  // `docker volume prune` can remove that volume alone, because no running container uses it.
+  if (regions.some((region) => existsSync(`/secrets/region-${region}/settings.yaml`))) {
+    throw new Error(
+      'The volume secrets-original is empty, but the regions have secrets. New ones would lock them out of their databases. ' +
+        'To delete all data and begin again, run `docker compose down --volumes`.',
+    );
+  }
+  writeSecret(original, userIds.root, JSON.stringify(createSecrets()));
+}
 const { tokens, passwords, peerKeys, keyPairs } = JSON.parse(readFileSync(original, 'utf8'));
 
 for (const region of regions) {

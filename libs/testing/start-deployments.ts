@@ -117,7 +117,8 @@ export async function startDeployments<
       loadBalancer: false,
       onProgress: (line) => onProgress(`${name}: ${line}`),
     });
-    running.set(name, await connectStarted(started, token));
+    const connected: Running = await connectStarted(started, token);
+    running.set(name, { ...connected, only: (region) => ({ ...connected.only(region), deployment: name }) });
     return [name, { deployment: name, regions: started.clientUrls, nearest: regions[0], token }] as const;
   });
   const clientOptions = await settleAll(starts).catch(async (error: unknown) => {

@@ -92,13 +92,17 @@ class Clone {
 interface Secrets {
   readonly tokens: Readonly<Record<'admin' | 'metrics', string>>;
   readonly passwords: Readonly<Record<string, string>>;
+  readonly peerKeys: Readonly<Record<string, string>>;
   readonly keyPairs: Readonly<Record<string, { readonly signingKey: string }>>;
 }
 
 const readSecrets = async (clone: Clone): Promise<Secrets> =>
   JSON.parse(await clone.runIn('secrets', 'cat /secrets/original/secrets.json'));
 
-async function expectOnlyOwnSecrets(clone: Clone, { tokens, passwords, keyPairs }: Secrets): Promise<void> {
+async function expectOnlyOwnSecrets(
+  clone: Clone,
+  { tokens, passwords, peerKeys, keyPairs }: Secrets,
+): Promise<void> {
   const expected: Record<string, readonly (string | undefined)[]> = {
     atoll: [tokens.admin],
     prometheus: [tokens.metrics],
@@ -106,10 +110,14 @@ async function expectOnlyOwnSecrets(clone: Clone, { tokens, passwords, keyPairs 
   };
   for (const region of regions) {
     expected[`postgres-${region}`] = [passwords[region]];
-    expected[`region-${region}`] = [passwords[region], keyPairs[region]?.signingKey];
+    expected[`region-${region}`] = [
+      passwords[region],
+      keyPairs[region]?.signingKey,
+      ...Object.values(peerKeys),
+    ];
   }
   const all = [...new Set(Object.values(expected).flat())];
-  expect(all).toHaveLength(8);
+  expect(all).toHaveLength(11);
   for (const [service, own] of Object.entries(expected)) {
     const readable = await clone.runIn(service, 'env; grep -rhs "" /run/secrets /secrets /compose || true');
     expect(new Set(all.filter((secret) => readable.includes(String(secret)))), service).toEqual(new Set(own));
@@ -196,8 +204,15 @@ it('Docker Compose runs three regions, which converge after a partition and keep
   // The console runs until Ctrl-C. This command takes the same options.
   const waitOnHost = commandsOf('Open').replace(' console ', ' wait --converged ');
   await run(`${commandsOf('Get')}\n${waitOnHost}`);
+  // Without the file, the commands must leave the running regions as they are.
+  await expect(run(commandsOf('Build'))).rejects.toThrow('atoll.config.ts');
+  expect(fs.readFileSync(join(clone.path, '.env'), 'utf8')).not.toContain('ATOLL_SCHEMA');
   fs.writeFileSync(join(clone.path, 'atoll.config.ts'), ownSchema);
   await run(commandsOf('Build'));
   await run(`${atoll} change card 1 --increment votes=7 --region us`);
   await expect.poll(() => run(`${atoll} get card 1 --region eu`), patiently).toMatch(/votes\W+7/);
+
+  await clone.runIn('secrets', 'rm /secrets/original/secrets.json');
+  await expect(run('docker compose run --rm secrets')).rejects.toThrow('would lock them out');
+  expect(await clone.runIn('postgres-us', 'cat /run/secrets/password')).toBe(secrets.passwords['us']);
 });

@@ -86,6 +86,14 @@ function addControl(
         const { attachRegions } = await import('@atoll/devstack/regions/region-controls.js');
         await attachRegions(stack)[control](region);
         output.answer({ region, done }, () => output.say(`${done} ${region}`));
+        if (control === 'start') {
+          const { needsJoin } = await import('@atoll/devstack/regions/needs-join.js');
+          const port = stack.regions.find((one) => one.region === region)?.ports.http;
+          if (await needsJoin(`http://127.0.0.1:${port}`))
+            output.hint(
+              `${region} has lost data or was removed. It serves only after: atoll region join ${region}`,
+            );
+        }
         return exitCodes.ok;
       }),
   );
