@@ -4,6 +4,7 @@ import { messageOf } from '@atoll/core/errors.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import type { Observation } from './linearizability.js';
 import type { LoadClients, Protection } from './load-clients.js';
+import type { Sample } from './measure.js';
 
 /** The properties that a read of any entity type has. */
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
@@ -13,22 +14,6 @@ export type Operation<S> = (
   atoll: AtollClient<S>,
   turn: number,
 ) => Promise<Written | AnyRead | readonly (Written | AnyRead)[]>;
-
-/** One request of the load. Times are those of `performance.now()`. */
-export interface Sample {
-  readonly operation: string;
-  /** The region nearest to the client. Another region may have responded. */
-  readonly region: string;
-  /** The time at which the request was due. A late start counts as latency. */
-  readonly dueMillis: number;
-  readonly endMillis: number;
-  /** The error, if the request failed. */
-  readonly error?: string;
-  /** True if it returned an entity without a write that had been acknowledged before the request was sent. */
-  readonly isStale?: boolean;
-  /** The number of acknowledged writes that it returned. */
-  readonly writes?: number;
-}
 
 export interface AcknowledgedWrite extends Written, Protection {
   readonly operation: string;

@@ -2,10 +2,10 @@ import { describe, expect, it } from 'vitest';
 import type { RegionClient } from '@atoll/client/admin';
 import { RequestRejected } from '@atoll/client';
 import { encodeVersion } from '@atoll/api/etag.js';
-import type { AcknowledgedWrite, Sample } from './load.js';
+import type { AcknowledgedWrite } from './load.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import { findMissingWrites, findWritesAtRisk } from './lost-writes.js';
-import { measure, measureOperations, timelineOf } from './measure.js';
+import { measure, measureOperations, timelineOf, type Sample } from './measure.js';
 import { compare, describeFailure } from './report.js';
 
 /** A request per 100 ms that takes 10 ms. */

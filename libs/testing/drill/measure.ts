@@ -1,4 +1,18 @@
-import type { Sample } from './load.js';
+/** One request of the load. Times are those of `performance.now()`. */
+export interface Sample {
+  readonly operation: string;
+  /** The region nearest to the client. Another region may have responded. */
+  readonly region: string;
+  /** The time at which the request was due. A late start counts as latency. */
+  readonly dueMillis: number;
+  readonly endMillis: number;
+  /** The error, if the request failed. */
+  readonly error?: string;
+  /** True if it returned an entity without a write that had been acknowledged before the request was sent. */
+  readonly isStale?: boolean;
+  /** The number of acknowledged writes that it returned. */
+  readonly writes?: number;
+}
 
 /** The measurements of the clients' requests in one period. */
 export interface Measured {

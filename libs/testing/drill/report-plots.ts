@@ -38,7 +38,8 @@ const plots: readonly Plot[] = [
   },
   {
     title: 'Events that each region is missing',
-    explanation: 'Each other region counts its own events, while it runs. In a grey second, none of them had a count.',
+    explanation:
+      'Each other region counts its own events, while it runs. In a grey second, none of them had a count.',
     seriesOf: ({ behind }) => behind,
     format: (value) => count(value, 'event'),
     kind: 'neutral',

@@ -1,5 +1,4 @@
-import type { Sample } from './load.js';
-import type { Measured, Period } from './measure.js';
+import type { Measured, Period, Sample } from './measure.js';
 
 /** The moment at which a region or a client began to notice something. */
 export interface Onset {
