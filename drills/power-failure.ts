@@ -14,6 +14,10 @@ export default drill('Everything restarts at once', {
         await Promise.all([atoll.start(region, 'postgres'), atoll.start(region, 'kafka')]);
         await atoll.start(region);
       }),
+    'all regions accept strong writes': (atoll) =>
+      atoll.everywhere((session, region) =>
+        session.payment.update(region, { cents: 1 }, { maxWaitMillis: 30_000 }),
+      ),
   },
   expect: guarantees,
 });

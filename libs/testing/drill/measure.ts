@@ -104,10 +104,10 @@ function longestPause(samples: readonly Sample[], { fromMillis, untilMillis }: P
   return longest;
 }
 
-/** Whether the last response of each operation to the clients of each region was a success. If not, a pause has not ended. */
+/** Whether the last request of each operation from the clients of each region has succeeded. If not, a pause has not ended. */
 export function haveRecovered(samples: readonly Sample[]): boolean {
-  const byEnd = samples.toSorted((a, b) => a.endMillis - b.endMillis);
-  const last = new Map(byEnd.map(({ region, operation, error }) => [`${region} ${operation}`, error]));
+  const inOrder = samples.toSorted((a, b) => a.dueMillis - b.dueMillis);
+  const last = new Map(inOrder.map(({ region, operation, error }) => [`${region} ${operation}`, error]));
   return [...last.values()].every((error) => error === undefined);
 }
 

@@ -31,7 +31,7 @@ const style = `
   .axis { display: flex; justify-content: space-between; color: #55636f; }
   @media screen and (max-width: 30rem) { td, th { overflow-wrap: anywhere; padding-left: .3rem; } table { font-size: .8rem; } }
   @page { margin: 15mm; }
-  @media print { html { font-size: 13px; } body { max-width: none; padding: 0; font-size: 1rem; } * { print-color-adjust: exact; } }
+  @media print { html { font-size: 13px; } body { max-width: none; padding: 0 1px; font-size: 1rem; } * { print-color-adjust: exact; } }
 `;
 
 /** The report as one HTML file without scripts and without other files. It begins with what an auditor asks for. */
