@@ -5,6 +5,7 @@ import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { CallOptions, Command, WriteOptions } from '../ports/commands.js';
 import type { Limits } from '../ports/limits.js';
 import type { ReaderParts, ReadOptions } from '../reads/reader.js';
+import { WaitingCalls } from './waiting-calls.js';
 
 const stock: EntityType = {
   name: 'stock',
@@ -171,4 +172,16 @@ describe('calls that wait for another region', () => {
     await world.clock.advance(600);
     expect(eu.admission.inProgress.requests).toBe(waitingMax);
   });
+});
+
+it('a part of a read that outlives its call does not count as a rejected request', async () => {
+  const { world, request } = await partitioned();
+  const calls = new WaitingCalls({
+    limits: { requestsMax, requestBytesMax: 1_000, commandsMax: 8, commandBytesMax: 1_000 },
+    telemetry: world.telemetry.get('eu')!,
+    allRegions: ['eu', 'us'],
+  });
+  const wait = await request(({ ticket }) => calls.forRead(ticket, async (given) => given));
+  expect(() => wait.begin()).toThrow('may wait for other regions');
+  expect(world.count('requests_rejected_total')).toBe(0);
 });

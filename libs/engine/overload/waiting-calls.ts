@@ -50,7 +50,7 @@ export class WaitingCalls {
 
   constructor(
     private readonly context: {
-      readonly limits: Limits;
+      readonly limits: Pick<Limits, 'requestsMax' | 'requestBytesMax' | 'commandsMax' | 'commandBytesMax'>;
       readonly telemetry: Telemetry;
       readonly allRegions: readonly string[];
     },
@@ -152,7 +152,8 @@ class CountedWait implements Wait {
 
   begin(): void {
     if (this.tryBegin()) return;
-    this.telemetry.count('requests_rejected_total', { reason: 'waiting' });
+    // After the end of the call, no client receives this error.
+    if (!this.hasEnded) this.telemetry.count('requests_rejected_total', { reason: 'waiting' });
     throw new OperatingError(
       'overloaded',
       `The client '${this.client}' has reached its share of the calls that may wait for other regions in this process.`,
