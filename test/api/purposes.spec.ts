@@ -162,6 +162,33 @@ describe('the warning about a missing purpose', { timeout: 60_000 }, () => {
     expect(warnings[0]).toContain('{ purpose: `refund ${meeting.id}` }');
   });
 
+  type Take = (session: Office, id: string, purpose: string, work: () => Promise<void>) => Promise<unknown>;
+  const unitOf = (id: string) => ({ type: 'wallet', id, field: 'units', by: 1 }) as const;
+  const isRejection = () => false;
+
+  it.each<[string, Take]>([
+    ['take', (session, id, purpose, work) => session.take(purpose, [unitOf(id)], { work, isRejection })],
+    [
+      'withReservation',
+      (session, id, purpose, work) =>
+        session.withReservation(
+          purpose,
+          { ...unitOf(id), forMillis: 60_000 },
+          { work, compensate: work, isRejection },
+        ),
+    ],
+  ])('is given for %s with a purpose that has succeeded, and not for a retry', async (name, take) => {
+    const [session, id] = [sessionOf(newMutationId('us')), newId()];
+    const succeed = () => Promise.resolve();
+    await outsideRequest().wallet.update(id, { units: { increment: 100 } });
+    await expect(take(session, id, 'a', () => Promise.reject(noResponse()))).rejects.toThrow('no response');
+    for (const purpose of 'ab') await take(session, id, purpose, succeed);
+    expect(warnings).toEqual([]);
+    await take(session, id, 'a', succeed);
+    expect(warnings).toEqual([expect.stringMatching(inThisFile)]);
+    expect(warnings[0]).toContain(`calls ${name} twice`);
+  });
+
   it.each<[string, Step]>([
     ['query', ({ meeting }, owner) => meeting.query('byOwner', { where: { owner } })],
     ['queryAll', ({ meeting }, owner) => meeting.queryAll('byOwner', { where: { owner } }).next()],

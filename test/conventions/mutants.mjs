@@ -590,6 +590,15 @@ export const mutants = [
     test: 'has the same writes, ids and keys',
   },
   {
+    rule: '§5',
+    name: 'a write is the retry of a failed write whose value the request has replaced',
+    file: 'libs/client/session/request-steps.ts',
+    find: 'if (!earlier) this.noteNewWrite(changes);',
+    replace: '',
+    spec: 'libs/client/session/request-steps.gate.spec.ts',
+    test: 'is rejected after a write that can have replaced its effect',
+  },
+  {
     rule: '§8',
     name: 'a claim is written although it has changed since it was read',
     file: 'libs/client/session/unique-values.ts',

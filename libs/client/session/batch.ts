@@ -51,17 +51,24 @@ export async function batch(
     const { purpose, ...change } = checkedOptions(one);
     return { change, encoded: encodeChange(change), purpose: checkedPurpose(purpose) };
   });
-  const entries = checked.map(({ change, encoded, purpose }): Entry => {
-    const { note } = change;
-    const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
-    const mutationId = context.mutationId(step.name);
-    return {
-      change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
-      step,
-      isBasedOnSyncing: isBasedOnSyncing(change),
-      attempts: new WriteAttempts(context.canBeRetried),
-    };
-  });
+  const entries: Entry[] = [];
+  try {
+    for (const { change, encoded, purpose } of checked) {
+      const { note } = change;
+      const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
+      const mutationId = context.mutationId(step.name);
+      entries.push({
+        change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
+        step,
+        isBasedOnSyncing: isBasedOnSyncing(change),
+        attempts: new WriteAttempts(context.canBeRetried),
+      });
+    }
+  } catch (error) {
+    // The changes before the rejected one keep their steps for a later call.
+    for (const { step } of entries) step.failed(notSent());
+    throw error;
+  }
   for (const request of splitIntoRequests(entries)) {
     const parts = splitByOwner(context, request);
     await Promise.all(parts.map((part) => sendChanges(context, part, options)));

@@ -23,9 +23,14 @@ const relativeOperators: ReadonlySet<unknown> = new Set([
   ...['reserve', 'transfer'],
 ]);
 
-/** A job or a stream can run for a long time. After so many uses, the check begins again. */
+/** A job or a stream can run for a long time. The check forgets all uses when it has this number. */
 const usesMax = 10_000;
 const listRead = 'list';
+const examples = {
+  transact: 'transact(key, `refund ${meeting.id}`, work)',
+  take: 'take(`order ${order.id}`, units, steps)',
+  withReservation: 'withReservation(`order ${order.id}`, units, steps)',
+};
 const guide = 'See "Handlers that are safe to repeat" in docs/guides/writing.md.';
 
 /** The runs around the calling code, innermost first. */
@@ -87,17 +92,20 @@ export class PositionWarnings {
     };
   }
 
-  /** @returns a function to call if the transaction fails */
-  checkTransaction(partitionKey: string, purpose: string): () => void {
-    const use = this.useOf([partitionKey, purpose]);
+  /**
+   * @param names what distinguishes the call. None are needed inside `within`, whose run has its purpose
+   * @returns a function to call if the call fails. Inside `within`, the failure of the run has that effect
+   */
+  checkCall(method: keyof typeof examples, ...names: readonly string[]): () => void {
+    const use = this.useOf([method, ...names]);
     if (!this.has(use)) {
       this.add(use);
       return () => this.uses.delete(use);
     }
     warn(
-      'A request calls transact twice, with the same partition key and purpose. ' +
+      `A request calls ${method} twice, with the same purpose. ` +
         'If its retry skips one call, or makes them in another order, one call gets the result of the other. ' +
-        'Give each call its own purpose: transact(key, `refund ${meeting.id}`, work).',
+        `Give each call its own purpose: ${examples[method]}.`,
     );
     return () => undefined;
   }

@@ -9,7 +9,15 @@ import {
   serverTime,
   type Session,
 } from '@atoll/client';
-import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+} from '@atoll/schema';
 import signUps, { unique } from '@atoll/test/api/sign-up-schema.js';
 import { useTwoRegions } from '@atoll/test/api/two-regions.js';
 
@@ -17,7 +25,13 @@ const schema = defineAtoll({
   entities: {
     ...signUps.entities,
     item: entity({
-      fields: { sold: counter(), label: lastWriterWins(), units: boundedCounter({ min: 0 }) },
+      fields: {
+        sold: counter(),
+        label: lastWriterWins(),
+        units: boundedCounter({ min: 0 }),
+        tags: addWinsSet(z.string()),
+        hours: addWinsMap(counter()),
+      },
       events: { Sold: z.object({ to: z.string() }) },
     }),
   },
@@ -172,7 +186,6 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
 
   it.each<[string, (session: Shop, id: string, variant: number) => Promise<unknown>]>([
     ['number', ({ item }, id, increment) => item.update(id, { sold: { increment } })],
-    ['date', ({ item }, id, millis) => item.update(id, { label: new Date(millis) as never })],
     [
       'event',
       ({ item }, id, to) => item.update(id, sale, { event: { name: 'Sold', data: { to: `${to}` } } }),
@@ -184,6 +197,69 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     expect(await write(first, id, 2)).toMatchObject({ replayed: false });
     expect(await write(first, id, 1)).toMatchObject({ replayed: true });
     for (const variant of [1, 2]) expect(await write(second, id, variant)).toMatchObject({ replayed: true });
+  });
+
+  type Write = (items: Shop['item'], id: string) => Promise<unknown>;
+  const update =
+    (fields: Parameters<Shop['item']['update']>[1], purpose?: string): Write =>
+    (items, id) =>
+      items.update(id, fields, { purpose });
+  const remove: Write = (items, id) => items.delete(id);
+  const hourOf = (name: string) => update({ hours: { at: { [name]: { increment: 1 } } } });
+
+  it.each<[string, Write, Write]>([
+    ['another value', update({ label: 'busy' }), update({ label: 'idle' })],
+    ['another date', update({ label: new Date(1) as never }), update({ label: new Date(2) as never })],
+    ['another purpose', update({ label: 'busy' }, 'lock'), update({ ...sale, label: 'idle' }, 'unlock')],
+    ['the removal of its element', update({ tags: { add: 'a' } }), update({ tags: { remove: 'a' } })],
+    ['the removal of its key', hourOf('ada'), update({ hours: { removeKeys: 'ada' } })],
+    ['a delete', update(sale), remove],
+    ['a create', remove, (items, id) => items.create(id, sale)],
+  ])('is rejected after a write that can have replaced its effect: %s', async (_, write, between) => {
+    const { id, attempt } = await newRequest();
+    const { item } = attempt('response');
+    await fails(write(item, id));
+    await between(item, id);
+    for (const _repeat of [1, 2])
+      await expect(write(item, id)).rejects.toMatchObject({
+        code: 'invalid_request',
+        message: expect.stringContaining('has changed the same field since'),
+      });
+  });
+
+  it.each<[string, Write, Write]>([
+    ['field', update({ label: 'busy' }), update(sale)],
+    ['element', update({ tags: { add: 'a' } }), update({ tags: { remove: 'b' } })],
+    ['key', hourOf('ada'), update({ hours: { removeKeys: 'bob' } })],
+    ['entity', update({ label: 'busy' }), (items, id) => items.create(`${id}b`, { label: 'idle' })],
+    ['time', update({ ...sale, label: serverTime() }), update({ label: serverTime() })],
+  ])('is a retry after a write of another %s', async (_, write, between) => {
+    const { id, attempt } = await newRequest();
+    const { item } = attempt('response');
+    await fails(write(item, id));
+    await between(item, id);
+    expect(await write(item, id)).toMatchObject({ replayed: true });
+  });
+
+  it('is rejected after a transaction function has written its field', async () => {
+    const { id, attempt } = await newRequest();
+    await other().unique(unique).create(id, { email: id });
+    const session = attempt('response');
+    const rename = () => session.user.update(id, { name: 'busy' });
+    await fails(rename());
+    await session.transact('u', 'rename', (tx) => void tx.user.update(id, { name: 'idle' }));
+    await expect(rename()).rejects.toThrow('has changed the same field since');
+  });
+
+  it('leaves the other changes of a batch their steps if it is rejected', async () => {
+    const { id, attempt, state } = await newRequest();
+    const change = (update: typeof sale | { label: string }) => ({ type: 'item' as const, id, update });
+    const session = attempt('response');
+    await fails(session.item.update(id, { label: 'busy' }));
+    await session.item.update(id, { label: 'idle' });
+    await expect(session.batch([change(sale), change({ label: 'busy' })])).rejects.toThrow('was not sent');
+    for (const next of [session, attempt()]) await next.batch([change(sale)]);
+    expect(await state()).toMatchObject({ sold: 1 });
   });
 
   it('stays one step in a loop that also gets precondition_failed', async () => {

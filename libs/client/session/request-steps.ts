@@ -6,9 +6,10 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
-import { AtollError, mayHaveTakenEffect } from '../errors.js';
+import { AtollError, invalidRequest, mayHaveTakenEffect } from '../errors.js';
 import { digestOf } from '../request-ids.js';
 import type { PositionWarnings } from './position-warnings.js';
+import { dependOnOrder } from './write-order.js';
 
 export interface WriteStep {
   readonly name: string;
@@ -48,6 +49,10 @@ interface Failure {
   readonly step: Step;
   /** The next call with this content takes the step. */
   readonly content?: string | undefined;
+  /** The changes of a write that may have been stored. */
+  readonly changes?: readonly TransactionChange[];
+  /** True if a later write of the request can have replaced the effect of `changes`. */
+  isOvertaken?: boolean;
   /** The next conditional write takes the step, with any values. */
   readonly isRoundOfLoop?: boolean;
   /**
@@ -94,6 +99,7 @@ export class RequestSteps {
     return this.hasKey ? this.newStep(canonicalText(changed)).name : '';
   }
 
+  /** @throws AtollError `invalid_request` if the write is equal to a failed one that was overtaken */
   nextWrite(changed: readonly Json[], changes: readonly TransactionChange[], purpose?: string): WriteStep {
     const forget = this.warnings?.checkWrite(changes, purpose);
     if (!this.hasKey) return { name: '', failed: () => forget?.() };
@@ -106,8 +112,11 @@ export class RequestSteps {
       ((canLoop && isRoundOfLoop) || (canLoop === wasConditional && isEqual(rejectedContent))) &&
       step.run === this.currentRun &&
       (creates || !step.creates);
+    if (this.findFailure(subject, ({ isOvertaken = false, content }) => isOvertaken && isEqual(content)))
+      throw overtakenRepeat(changes);
     const earlier =
       this.takeFailed(subject, ({ content }) => isEqual(content)) ?? this.takeFailed(subject, isNextRound);
+    if (!earlier) this.noteNewWrite(changes);
     const step = earlier ?? { ...this.newStep(subject), creates };
     return {
       name: step.name,
@@ -115,7 +124,7 @@ export class RequestSteps {
         forget?.();
         const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
         if (error instanceof AtollError && isTransient(error))
-          this.addFailure({ step, isRoundOfLoop, content: contentOf(changes) });
+          this.addFailure({ step, isRoundOfLoop, changes, content: contentOf(changes) });
         else
           this.addFailure({
             step,
@@ -128,11 +137,21 @@ export class RequestSteps {
   }
 
   /**
+   * Example: `status: 'busy'` is stored, but its response is lost. The handler writes 'idle', and then 'busy'
+   * again. As a retry, that last write would succeed without an effect, and leave 'idle'. As a new write, it
+   * would not take effect exactly once. The client cannot know which is meant, so it rejects that write.
+   */
+  noteNewWrite(changes: readonly TransactionChange[]): void {
+    for (const failures of this.failures.values())
+      for (const failure of failures) failure.isOvertaken ||= dependOnOrder(failure.changes ?? [], changes);
+  }
+
+  /**
    * The step of a transaction function. Its name does not depend on its writes, which differ between its
    * runs.
    */
   nextTransaction(partitionKey: string, purpose: string): WriteStep {
-    const forget = this.warnings?.checkTransaction(partitionKey, purpose);
+    const forget = this.warnings?.checkCall('transact', partitionKey, purpose);
     const step = this.nextWrite(['transaction function', partitionKey], [], purpose);
     return {
       name: step.name,
@@ -202,16 +221,33 @@ export class RequestSteps {
     getOrPut(this.failures, failure.step.subject, () => []).push(failure);
   }
 
+  private findFailure(subject: string, matches: (failure: Failure) => boolean): Failure | undefined {
+    return this.failures
+      .get(subject)
+      ?.find((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
+  }
+
   private takeFailed(subject: string, matches: (failure: Failure) => boolean): Step | undefined {
+    const failure = this.findFailure(subject, matches);
+    if (failure === undefined) return undefined;
     const failures = this.failures.get(subject) ?? [];
-    const index = failures.findIndex((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
-    return index < 0 ? undefined : failures.splice(index, 1)[0]?.step;
+    failures.splice(failures.indexOf(failure), 1);
+    return failure.step;
   }
 
   /** A run that has ended leaves its failed steps to its caller, until it is repeated. */
   private canTakeFrom(run: Run | undefined): boolean {
     return run === this.currentRun || (run?.state === 'ended' && this.canTakeFrom(run.parent));
   }
+}
+
+function overtakenRepeat(changes: readonly TransactionChange[]): AtollError {
+  const entities = changes.map(({ type, id }) => `${type} "${id}"`).join(', ');
+  return invalidRequest(
+    `this write of ${entities} was not sent. It is equal to a failed write that may have been stored, and ` +
+      'the request has changed the same field since. If it is a new write, give it its own purpose. ' +
+      'If it is a retry, make it before the next write to that field',
+  );
 }
 
 /** A session gets `session_lost_writes` only once, so the same write can succeed afterwards. */

@@ -139,7 +139,8 @@ interface SessionApi<S> {
    * that throws or writes nothing is checked too, but stores nothing, so its retry decides again.
    *
    * @param partitionKey the part of the ids that `partitionBy` selects, for example `acme`
-   * @param purpose names the call, as for `take`
+   * @param purpose identifies the transaction in its request. After a failure, the next call with this
+   *   partition key and purpose is its retry, and can get its result
    * @returns the function's result as parsed JSON. It has at most 2,048 bytes
    * @throws AtollError `cross_partition`, `too_large`, `result_erased`, the errors of a single change, or
    *   `unavailable` if conflicts last for the client's `timeoutMillis`; also what `work` throws

@@ -112,6 +112,7 @@ export async function takeUnits<T>(
       return { ...unit, ids, note };
     });
   return context.steps.run({ changed: ['take', purpose], content: digest }, async (step, storedNothing) => {
+    context.steps.warnings?.checkCall('take');
     const taken = await takeParts(context, purpose, partsOf(step), storedNothing);
     const outcome = await attemptWork(purpose, steps);
     if (outcome.kind === 'done') return outcome.result;

@@ -58,6 +58,7 @@ export async function withReservation<T>(
   return context.steps.run(
     { changed: ['reserve', purpose], content: digestOfUnits(checked) },
     async (step, storedNothing) => {
+      context.steps.warnings?.checkCall('withReservation');
       const reservation = new Reservation(context, step, purpose, checked);
       // The work of a confirmed reservation runs only for its result.
       if (await reservation.wasConfirmedBefore())

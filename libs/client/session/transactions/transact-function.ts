@@ -55,6 +55,7 @@ async function runOnce(
   try {
     const value = await context.runInside(transaction, () => work(transaction));
     decided = { changes: transaction.finishChanges(), result: encodeResult(value) };
+    context.steps.noteNewWrite(decided.changes);
   } catch (error) {
     decided = { error };
   }
