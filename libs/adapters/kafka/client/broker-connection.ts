@@ -58,9 +58,6 @@ export class BrokerConnection implements PooledConnection {
     const connection = this.client.connections.getEstablishedConnection(this.broker);
     // A NAT gateway silently drops a connection that stays idle in its pool.
     connection?.socket.setKeepAlive(true, 60_000);
-    // The library listens for one error. A second one, such as a reset after a rejected password, would end
-    // the process.
-    connection?.on('error', () => undefined);
     // Only `close` stops the timer for the next login.
     connection?.once('close', () => void connection.close());
     await this.whileResponding(connecting, limits.connectMillisMax);
