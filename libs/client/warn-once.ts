@@ -1,4 +1,4 @@
-/** After so many warnings, a process gives no more. */
+/** Maximum number of warnings that one process gives. */
 const warningsMax = 1_000;
 /** Enough for the frames of the client and of OpenTelemetry, which come before that of the application. */
 const framesMax = 40;

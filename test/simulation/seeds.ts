@@ -13,7 +13,7 @@ export interface SeedsReport {
   readonly rarestPair: { readonly features: readonly [Feature, Feature]; readonly runs: number };
 }
 
-/** So many seeds from `first` on; with features, only those whose runs have all of them. */
+/** Returns `count` seeds from `first` on. Skips the seeds whose runs do not have all `wanted` features. */
 export function seedsFrom(first: number, count: number, wanted: readonly Feature[] = []): readonly number[] {
   const seeds: number[] = [];
   for (let seed = first; seeds.length < count; seed += 1)

@@ -6,7 +6,10 @@ import { exportEntities } from './export-entities.js';
 import type { InputLine } from './input-lines.js';
 import type { Outcome, ValueWriter } from './value-writer.js';
 
-/** Most rows of a mirror. So many UUIDs take about 1 GB of memory. A `Set` ends at 2^24 elements. */
+/**
+ * Maximum number of rows of a mirror. Their ids take about 1 GB of memory if they are UUIDs, and a `Set`
+ * holds at most 2^24 elements.
+ */
 const rowsMax = 10_000_000;
 
 export interface MirrorOptions {

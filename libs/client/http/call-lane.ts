@@ -66,7 +66,7 @@ const callBytes = 4 * 1024;
  */
 const silenceMillisMin = 1_000;
 
-/** So many recent requests without a response make further calls wait for each other. */
+/** Further calls wait for each other if at least this number of recent requests have no response. */
 const recentRequestsMin = 2;
 /** A request is recent for this time, or for as long as the region reports that requests wait there. */
 const recentMillisMin = 3;

@@ -8,8 +8,8 @@ export interface StartRule<Item> {
   /** Whether the reader is missing a part of the record. */
   readonly isMissing: (record: Item) => boolean;
   /**
-   * Requests can overtake each other, so a missing record can lie before one that the reader has. So many
-   * consecutive records that it has show that it has all earlier ones. At least 1.
+   * Requests can overtake each other, so a missing record can lie before one that the reader has. If the
+   * reader has this number of consecutive records, it also has all earlier ones. At least 1.
    */
   readonly overlapRecords: number;
 }

@@ -88,7 +88,7 @@ const cursorRequestMillisMax = 2_000;
  */
 const fetchesMax = 4;
 
-/** After so many missing heartbeats of a region, events are fetched from other regions first. */
+/** If a region misses more heartbeats than this, events are fetched from other regions first. */
 const missedHeartbeatsMax = 4;
 
 /**

@@ -11,7 +11,7 @@ import {
 const typesAgeMillisMax = 10_000;
 const stalenessAgeMillisMax = 1_000;
 /**
- * Each shard has its own staleness, and each read returns it. So many ids reach nearly all of the default 16
+ * Each shard has its own staleness, and each read returns it. These 64 ids reach nearly all of the default 16
  * shards.
  */
 const probeIds = Array.from({ length: 64 }, (_, index) => `-${index}`);

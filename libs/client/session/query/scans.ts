@@ -2,7 +2,8 @@ import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '../../errors.js';
 
 /**
- * Maximum number of visited ids, and of written ids, that one scan remembers. So many UUIDs take about 10 MB.
+ * Maximum number of visited ids, and of written ids, that one scan remembers. A full set of UUIDs takes
+ * about 10 MB.
  */
 const rememberedIdsMax = 100_000;
 
