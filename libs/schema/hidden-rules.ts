@@ -20,6 +20,9 @@ interface ZodDefinition {
   readonly alg?: string;
   readonly keyType?: ZodPart;
   readonly mode?: string;
+  readonly innerType?: ZodPart;
+  /** The alternatives of a union. */
+  readonly options?: readonly ZodPart[];
 }
 
 /** `z.regexes.unicodeEmail`. This package does not depend on zod. */
@@ -45,7 +48,9 @@ export function hasHiddenRules({ jsonSchema }: StandardSchema['~standard']): boo
 
 function losesRules(schema: ZodPart): boolean {
   const rules = listRules(schema);
-  return rules.some(runsCode) || rules.some(losesOptions) || rules.some(losesKeyRules) || losesFormat(rules);
+  const isLost = (rule: ZodDefinition): boolean =>
+    runsCode(rule) || losesOptions(rule) || losesFallback(rule) || losesKeyRules(rule);
+  return rules.some(isLost) || losesFormat(rules) || losesChecks(rules);
 }
 
 /** The definitions of a schema and of its checks, in order. */
@@ -72,14 +77,34 @@ function losesFormat(rules: readonly ZodDefinition[]): boolean {
   return formats.slice(0, -1).some(({ pattern }) => !pattern);
 }
 
+/** The JSON Schema shows the checks of these types only, and not those of a union or an enum. */
+function losesChecks([schema, ...checks]: readonly ZodDefinition[]): boolean {
+  return checks.some(isCheck) && !['string', 'number', 'array', 'tuple'].includes(schema?.type ?? '');
+}
+
+function isCheck({ check }: ZodDefinition): boolean {
+  return check !== undefined && check !== 'describe' && check !== 'meta';
+}
+
+/** `catch` looks like `default` in the JSON Schema, and that of the output does not show `prefault`. */
+function losesFallback({ type }: ZodDefinition): boolean {
+  return type === 'catch' || type === 'prefault';
+}
+
 /**
- * The keys of a JSON object are strings, so a numeric key loses its limits. A loose record with key patterns
- * keeps only those patterns, and zod does not pass its key to `override`.
+ * A loose record keeps only the patterns of its key, and zod does not pass that key to `override`. Without a
+ * pattern, it looks like a record that rejects other keys.
  */
 function losesKeyRules({ keyType, mode }: ZodDefinition): boolean {
   if (!keyType) return false;
-  const rules = listRules(keyType);
-  const hasLimits = rules.some(({ check, format }) => check !== undefined && format === undefined);
-  const keepsOnlyPatterns = mode === 'loose' && rules.some(({ pattern }) => pattern !== undefined);
-  return losesRules(keyType) || (hasLimits && (keepsOnlyPatterns || keyType._zod.def.type === 'number'));
+  if (mode !== 'loose') return hasNumericLimits(keyType);
+  const checks = listRules(keyType).filter(isCheck);
+  return keyType._zod.def.type !== 'string' || checks.some(({ pattern }) => !pattern) || losesRules(keyType);
+}
+
+/** The keys of a JSON object are strings, so a numeric key shows only whether it is an integer. */
+function hasNumericLimits(key: ZodPart): boolean {
+  const { type, innerType, options = innerType ? [innerType] : [] } = key._zod.def;
+  if (type !== 'number') return options.some(hasNumericLimits);
+  return listRules(key).some((rule) => isCheck(rule) && rule.format !== 'safeint');
 }

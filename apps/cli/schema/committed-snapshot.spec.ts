@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { z as z3 } from 'zod/v3';
+import type { Json } from '@atoll/core/encoding/json.js';
 import { addWinsMap, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { buildCli } from '../cli.js';
 
@@ -25,6 +26,13 @@ afterEach(() => {
 
 function declare(fields: Record<string, Parameters<typeof addWinsMap>[0]>): void {
   vi.stubGlobal('declaredSchema', defineAtoll({ entities: { order: entity({ fields }) } }));
+}
+
+function validate(schema: z.ZodType, value: Json): string | undefined {
+  const { entityTypes } = defineAtoll({
+    entities: { order: entity({ fields: { a: lastWriterWins(schema) } }) },
+  });
+  return entityTypes.get('order')?.fields.get('a')?.policy.valueSchema?.check(value).kind;
 }
 
 /** The exit code, and after it the output. */
@@ -122,6 +130,54 @@ describe('`atoll build`', () => {
     expect(await update()).toContain(named);
     declare({ old: lastWriterWins(z3.string()), ...others });
     expect(await build()).toContain(named);
+  });
+
+  const text = z.string();
+  const https = z.url({ protocol: /^https$/ });
+  const plan = z.enum(['free', 'paid']);
+  const keyed = (key: z.core.$ZodRecordKey) => z.record(key, text);
+
+  it.each<[string, z.ZodType, z.ZodType, Json]>([
+    ['the flag i is removed', text.regex(/^a$/i), text.regex(/^a$/), 'A'],
+    ['the flag i is removed beyond ASCII', text.regex(/^é$/i), text.regex(/^é$/), 'É'],
+    ['the flag s is removed', text.regex(/^.$/s), text.regex(/^.$/), '\n'],
+    ['catch becomes default', z.int().min(1).catch(0), z.int().min(1).default(0), 0],
+    ['prefault is removed', z.object({ plan: plan.prefault('free') }), z.object({ plan }), {}],
+    ['a record is no longer loose', z.looseRecord(text.max(1), text), keyed(text.max(1)), { ab: '' }],
+    [
+      'a record of an enum is no longer loose',
+      z.looseRecord(plan, text),
+      keyed(plan),
+      { free: '', paid: '', other: '' },
+    ],
+    ['a key becomes int32', keyed(z.int()), keyed(z.int32()), { 3_000_000_000: '' }],
+    ['a key in a union gets a limit', keyed(z.int().or(plan)), keyed(z.int().min(5).or(plan)), { 1: '' }],
+    ['a union gets a limit', text.or(z.array(text)), text.or(z.array(text)).check(z.maxLength(1)), 'ab'],
+    [
+      'a template literal gets a limit',
+      z.templateLiteral(['a', text]),
+      z.templateLiteral(['a', text]).check(z.maxLength(1)),
+      'ab',
+    ],
+    ['a URL gets a protocol', z.url(), https, 'http://a.example'],
+    ['the protocol of a URL changes', z.url({ protocol: /^https?$/ }), https, 'http://a.example'],
+  ])('names a field that accepts fewer values because %s', async (_name, before, after, lost) => {
+    expect([validate(before, lost), validate(after, lost)]).toEqual(['valid', 'invalid']);
+    declare({ a: lastWriterWins(before) });
+    await update();
+    declare({ a: lastWriterWins(after) });
+    expect(await build()).toMatch(/cannot see into all of order\.a\.|needs --accept: order\.a\b/);
+  });
+
+  it('stops the removal of the last unchecked rule until it is accepted', async () => {
+    declare({ link: lastWriterWins(https) });
+    await update();
+    declare({ link: lastWriterWins(z.url()) });
+    const stopped = /^1 .*order\.link no longer has rules that the check cannot see.*--accept order\.link`/s;
+    expect(await build()).toMatch(stopped);
+    expect(await update()).toMatch(stopped);
+    expect(await update('--accept', 'order.link')).toMatch(/^0 accepted: order\.link/);
+    expect(await build()).toMatch(/^0 Schema check: no harmful change found\./);
   });
 
   it('needs no snapshot with --no-check', async () => {

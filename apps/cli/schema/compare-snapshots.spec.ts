@@ -81,6 +81,7 @@ describe('a safe change', () => {
     ['a default to an optional property', object({ a: int.default(1) }), object({ a: int.optional() })],
     ['no longer strict', value(z.strictObject({ a: int })), object({ a: int })],
     ['no more format', value(z.email()), value(text)],
+    ['no more value schema after a transform', object({ a: lower(text) }), field(s.lastWriterWins())],
     ['no more value schema', object({ a: int }), field(s.lastWriterWins())],
     ['a new optional property', object({ a: int }), object({ a: int, constructor: int.optional() })],
     ['a property becomes optional', object({ a: int }), object({ a: int.optional() })],
@@ -179,6 +180,13 @@ describe('a change that needs --accept', () => {
       /deleted for good.*right after the deploy.*Back up/,
       cart(),
       cart({ historyDays: 7 }),
+    ],
+    [
+      'cart.events.Paid no longer has rules that the check cannot see',
+      /cannot judge.*Check that/,
+      event(text.regex(/^.$/s)),
+      cart(),
+      event(text.regex(/^.$/)),
     ],
     [
       'cart.events.Paid no longer accepts every integer',

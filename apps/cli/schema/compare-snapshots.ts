@@ -313,6 +313,13 @@ function withEarlierValues<T extends ValueSnapshot>(
 ): T {
   const latest = was.value ?? {};
   const ofLatest = compareValues(latest, is.value ?? {});
+  // The build warns only of rules that still exist. A value schema with other differences is stopped below.
+  if (was.unchecked && !is.unchecked && is.value && ofLatest.length === 0)
+    report.needsAccept(
+      ' no longer has rules that the check cannot see',
+      'The check cannot judge this change: without a flag of a pattern, for example, stored values may not fit',
+      'Check that the value schema still accepts all stored values and all writes of your clients',
+    );
   const earlierValues = [...(was.earlierValues ?? []), latest].filter((earlier) => {
     const differences = compareValues(earlier, is.value ?? {});
     const accepted = compareValues(earlier, latest);

@@ -30,6 +30,8 @@ export interface TypeSnapshot {
 export interface ValueSnapshot {
   /** The JSON Schema of a stored value. Absent: any value of the policy. */
   readonly value?: JsonObject;
+  /** The value schema has rules that `value` does not show. */
+  readonly unchecked?: true;
   /**
    * Earlier value schemas with objects that `value` does not cover. Stored values can still have their
    * properties.
@@ -70,7 +72,7 @@ function typeSnapshot(type: EntityType): TypeSnapshot {
     ...(expires && { expires }),
     ...(publish && { publish: publish.fields.toSorted() }),
     fields: Object.fromEntries([...fields].map(([name, field]) => [name, fieldSnapshot(field)])),
-    events: Object.fromEntries([...events].map(([name, schema]) => [name, { value: storedForm(schema) }])),
+    events: Object.fromEntries([...events].map(([name, schema]) => [name, valueSnapshot(schema)])),
     ...(indexes.length > 0 && { indexes: Object.fromEntries(indexes) }),
   };
 }
@@ -96,7 +98,7 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
   let innermost = description;
   while (innermost.of) innermost = innermost.of;
   const { statuses, ranks, merged } = innermost;
-  const value = policy.valueSchema && storedForm(policy.valueSchema);
+  const stored = policy.valueSchema && valueSnapshot(policy.valueSchema);
   const sqlType = sqlTypeOf(policy.valueSchema?.description);
   return {
     policy: policyText(description),
@@ -105,8 +107,8 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
     ...(merged && { merge: true }),
     ...(statuses && { statuses: Object.fromEntries(statuses.map((name, at) => [name, ranks?.[at] ?? at])) }),
     ...(references !== undefined && { references }),
-    ...(value && { value }),
-    ...(sqlType !== sqlTypeOf(value) && { sqlType }),
+    ...stored,
+    ...(sqlType !== sqlTypeOf(stored?.value) && { sqlType }),
     ...(!description.of && timesOf(policy) && { time: true }),
   };
 }
@@ -125,6 +127,10 @@ function policyText({ name, of, concurrent, min, max }: PolicyOptions): string {
   const call = name.replace(/-(.)/g, (_dash, letter: string) => letter.toUpperCase());
   if (of) return `${call}(${policyText(of)})`;
   return options.length === 0 ? `${call}()` : `${call}({ ${options.join(', ')} })`;
+}
+
+function valueSnapshot(schema: ValueSchema): ValueSnapshot {
+  return { value: storedForm(schema), ...(schema.hasHiddenRules?.() && { unchecked: true }) };
 }
 
 /** The JSON Schema of the output. If the library has none, the description, which names the library. */
