@@ -101,6 +101,24 @@ describe('unique values', { timeout: 60_000 }, () => {
     expect(await ownerOf('busy')).toBe('u:busy');
   });
 
+  it.each([
+    ['alone', {}],
+    ['beside a claim', { email: 'reset' }],
+  ])('fail at once if a region rejects an operation %s', async (name, fields) => {
+    const atoll = client('us', { connectMillis: 30_000, timeoutMillis: 10_000 });
+    const users = atoll.session().unique(unique);
+    await users.create(`u:${name}`, { email: name, edits: { increment: 2 } });
+    const transact = vi.spyOn(regionOf(atoll, 'us'), 'transact');
+    // The counter is 2, so no plan can make this operation of the HTTP API succeed.
+    const edits = { operations: [{ op: 'reset', from: 1, to: 0 }] } as never;
+    await expect(users.update(`u:${name}`, { ...fields, edits })).rejects.toMatchObject({
+      code: 'precondition_failed',
+      retryable: false,
+    });
+    expect(transact.mock.calls.filter(([changes]) => changes.length > 0)).toHaveLength(1);
+    expect(await ownerOf(name)).toBe(`u:${name}`);
+  });
+
   it('need an owner that exists for an update, and a new one for a create', async () => {
     const users = usersIn('us');
     await expect(users.update('u:new', { email: 'a' })).rejects.toThrow('does not exist');

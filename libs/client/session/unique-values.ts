@@ -167,7 +167,8 @@ export class UniqueValues {
             ? { reads: [], error: plan }
             : { reads: [], changes: plan, result: '' };
         },
-        isConflictAt: () => true,
+        // Every plan has the caller's operations, so a new plan cannot help if one of them is rejected.
+        isConflictAt: (path) => !path.includes('/operations/'),
       });
     } catch (error) {
       step.failed(error);
