@@ -65,6 +65,8 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const isOwnFault = ownFaults.has(error.code);
     const code = isOwnFault ? 'internal' : error.code;
     if (isOwnFault) this.logger.error(error.message, error.stack);
+    // The client library has rejected a call. The cause can be the caller's input or the service's code.
+    if (code === 'invalid_request' && !(error instanceof RequestRejected)) this.logger.warn(error.stack);
     if (error instanceof NoResponse) this.logNoResponse(error);
     // The response leaves out the cause, which can have the address of the other service.
     if (error instanceof OutcomeUnknown) this.logger.error(error.message, inspect(error.cause));

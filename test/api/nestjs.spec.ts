@@ -116,6 +116,17 @@ class CartsController {
     });
   }
 
+  @Post(':id/misuse')
+  misuse(@Param('id') id: string, @AtollSession() session: Session<Shop>) {
+    const units = { type: 'stock', id: 'tea', field: 'units', by: 1 };
+    return session.take(`cart ${id}`, units as never, { work: async () => id, isRejection: () => false });
+  }
+
+  @Get(':id/rejected')
+  readWithLongWait(@Param('id') id: string, @AtollSession() session: Session<Shop>) {
+    return session.cart.read(id, { maxWaitMillis: 1_000_000 });
+  }
+
   @Get(':id/taken')
   claim(): never {
     throw new ValueTaken(['email']);
@@ -334,6 +345,15 @@ describe('a Nest service with AtollModule', () => {
     for (const code of ['invalid_value', 'permission_denied'])
       await send('GET', '/carts/a/fail', { 'x-code': code });
     expect(log.mock.calls).toEqual([['all regions are down', expect.stringContaining('CartsController')]]);
+  });
+
+  it('logs a wrong use of the client with its stack, but no invalid request that a region rejects', async () => {
+    const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    const invalid = { status: 400, body: { code: 'invalid_request' } };
+    expect(await send('GET', '/carts/a/rejected')).toMatchObject(invalid);
+    expect(await send('POST', '/carts/a/misuse')).toMatchObject(invalid);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/take: expected an array.*CartsController/s)]]);
   });
 
   it('lists the unique fields whose values are taken', async () => {
