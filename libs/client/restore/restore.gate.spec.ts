@@ -461,6 +461,26 @@ it('does not bring back again what one region has restored while the other delet
   await doc.expectResolved({ views: 5, slot: 'noon' });
 });
 
+it('restores only the edit after 5,000 events, and a point-in-time read has the rest', async () => {
+  const doc = await conflicting('record', { us: [], eu: [] });
+  const record = client('us', { connectMillis: 60_000 }).session().record;
+  for (let round = 0; round < 51; round += 1)
+    await Promise.all(Array.from({ length: 100 }, () => record.change(doc.id, [views(1)])));
+  await doc.heal();
+  servers.cut();
+  const { dot } = await record.delete(doc.id);
+  await doc.write('eu', [slot('noon')]);
+  await doc.heal();
+  const { conflict, restore } = await doc.choose(isEdit);
+  expect(conflict.removed).toBeNull();
+  expect((await restore()).left).toEqual([{ field: '*', reason: expect.stringContaining('point-in-time') }]);
+  await doc.expectResolved({ title: null, views: 0, slot: 'noon' });
+  expect((await record.readAt(doc.id, { before: dot! })).value).toMatchObject({
+    title: 'Plan',
+    views: 5_105,
+  });
+}, 120_000);
+
 describe('restoring a side of a conflict between a delete and retried writes', () => {
   const two: Write = { key: 'two', operations: [views(2)] };
   const three: Write = { key: 'three', operations: [views(3), title('Retried')] };
