@@ -7,8 +7,12 @@ const warned = new Set<string>();
 
 /** Emits a process warning that names the calling line of the application, once for each such line. */
 export function warnOncePerCallSite(code: string, message: string): void {
+  if (warned.size < warningsMax) warnOnceAt(findCallSite(), code, message);
+}
+
+/** For a caller that decides after an `await`, when the stack may no longer have the call site. */
+export function warnOnceAt(site: string | undefined, code: string, message: string): void {
   if (warned.size === warningsMax) return;
-  const site = findCallSite();
   // An application that is bundled with the client has no file of its own.
   const key = site ?? message;
   if (warned.has(key)) return;
@@ -19,7 +23,7 @@ export function warnOncePerCallSite(code: string, message: string): void {
 /**
  * `file:line:column` of the innermost frame that belongs neither to the client, nor to Node or a dependency.
  */
-function findCallSite(): string | undefined {
+export function findCallSite(): string | undefined {
   const { stackTraceLimit } = Error;
   // `Reflect.set` does not throw if `Error` is frozen.
   Reflect.set(Error, 'stackTraceLimit', framesMax);

@@ -197,6 +197,10 @@ function spyOnWarnings() {
   return warn;
 }
 
+function warningAtThisFile(code: string): unknown {
+  return expect.objectContaining({ code, detail: expect.stringContaining('transaction-functions.spec.ts') });
+}
+
 describe('the commit of a transaction function', { timeout: 60_000 }, () => {
   it.each([
     [
@@ -432,6 +436,70 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
       await session.account.readMany([a], level);
     });
     expect(warn.mock.calls.map(([message]) => String(message).includes('through tx'))).toEqual([true, true]);
+  });
+
+  it('gives a warning if it reads a strong type through the session at a weaker level', async () => {
+    const { key, a, atoll } = newHotel();
+    const [session, warn] = [atoll.session(), spyOnWarnings()];
+    const types = vi.spyOn(regionOf(atoll, 'us'), 'types');
+    await session.room.read(a);
+    expect(types).not.toHaveBeenCalled();
+    for (const purpose of ['first', 'second'])
+      await session.transact(key, purpose, async (tx) => {
+        await session.cart.read(a);
+        await session.room.read(a);
+        await session.room.readMany([a], { consistency: 'eventual' });
+        tx.account.update(a, { cents: { increment: 1 } });
+      });
+    const warning = [expect.stringContaining('strong type room'), warningAtThisFile('ATOLL_UNCHECKED_READ')];
+    expect(warn.mock.calls).toEqual([warning, warning]);
+    expect(types).toHaveBeenCalledOnce();
+  });
+
+  it('commits after a read through the session if the region does not describe its types', async () => {
+    const { key, a, atoll, centsOf } = newHotel();
+    const session = atoll.session();
+    regionOf(atoll, 'us').types = () =>
+      Promise.reject(new AtollError('invalid_request', 'no', { retryable: false }));
+    await session.transact(key, 'book', async (tx) => {
+      await session.cart.read(a);
+      tx.account.create(a, { cents: 1 });
+    });
+    expect(await centsOf(a)).toBe(1);
+  });
+
+  it('gives one warning if a branch writes through the session after each run has ended', async () => {
+    const { key, a, atoll, other } = newHotel();
+    const [session, warn] = [atoll.session(), spyOnWarnings()];
+    const committed = Promise.withResolvers<void>();
+    const branches: Promise<unknown>[] = [];
+    const countView = async () => {
+      await committed.promise;
+      await session.cart.update(a, { views: { increment: 1 } });
+    };
+    await session.transact(key, 'book', async (tx) => {
+      await tx.account.read(a);
+      if (branches.push(countView()) === 1) await other.account.create(a, { cents: 1 });
+    });
+    await session.cart.update(a, { views: { increment: 10 } });
+    expect(warn).not.toHaveBeenCalled();
+    committed.resolve();
+    await Promise.all(branches);
+    expect((await session.cart.read(a)).value?.views).toBe(12);
+    expect(warn.mock.calls).toEqual([[expect.any(String), warningAtThisFile('ATOLL_LATE_WRITE')]]);
+  });
+
+  it('gives no warning if another session writes in the async context of a run that has ended', async () => {
+    const { a, atoll, transact } = newHotel();
+    const warn = spyOnWarnings();
+    const committed = Promise.withResolvers<void>();
+    let writing: Promise<unknown> | undefined;
+    await transact(() => {
+      writing = committed.promise.then(() => atoll.session().cart.create(a, { views: 1 }));
+    });
+    committed.resolve();
+    await writing;
+    expect(warn).not.toHaveBeenCalled();
   });
 
   it('rejects invalid arguments before the function runs, and tx after it has returned', async () => {

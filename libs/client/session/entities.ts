@@ -327,10 +327,10 @@ export class Entities<E> implements EntityApi<E> {
     const { context, type } = this;
     const readOne = async (given: AnyInclude): Promise<Read<E>> => {
       const { select, ...options } = checkedOptions(given, readNames);
-      context.warnIfUnchecked(options.consistency);
-      const { result, syncing } = await context.send(type, options, (region, call) =>
-        region.read({ type, id }, { ...call, select }),
-      );
+      const [{ result, syncing }] = await Promise.all([
+        context.send(type, options, (region, call) => region.read({ type, id }, { ...call, select })),
+        context.warnIfUnchecked(type, options.consistency),
+      ]);
       context.seenOf(type).noteRead(result, select);
       return readOf<E>(result, { region: result.region, syncing });
     };
@@ -339,10 +339,13 @@ export class Entities<E> implements EntityApi<E> {
 
   readMany<Result>(ids: readonly string[], options: unknown = {}): Promise<Result> {
     const { context, type } = this;
-    const readAll = (given: AnyInclude) => {
+    const readAll = async (given: AnyInclude) => {
       const checked = checkedOptions(given, readNames);
-      context.warnIfUnchecked(checked.consistency);
-      return readEntities(context, type, ids, checked);
+      const [reads] = await Promise.all([
+        readEntities(context, type, ids, checked),
+        context.warnIfUnchecked(type, checked.consistency),
+      ]);
+      return reads;
     };
     return readIncluding(context, type, options as AnyInclude, readAll, (reads) => reads) as Promise<Result>;
   }

@@ -5,6 +5,7 @@ import { isEntityRef } from '@atoll/core/events/event-codec.js';
 import type { EntityReferences } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
 import { checkedOptions } from './check-arguments.js';
+import { describedTypes } from './described-types.js';
 import { isPlainObject } from './operations-of.js';
 import { readEntities, type Found, type Read, type ReadOptions } from './reads.js';
 import type { FieldList, Select, Selected } from './selection.js';
@@ -147,30 +148,17 @@ function referencedId(type: string, field: string, value: Json | undefined): str
     : undefined;
 }
 
-/**
- * The schema as a region has described it last. A deploy can change it, so it is read again after
- * `refreshMillis`.
- */
-const described = new WeakMap<
-  ClientContext,
-  { readonly types: readonly EntityTypeDescription[]; readonly untilMillis: number }
->();
-
 async function referencesOf(
   client: ClientContext,
   type: string,
   include: NonNullable<AnyInclude['include']>,
 ) {
-  const { failover, refreshMillis } = client;
   const wanted = Object.entries(checkedOptions(include)).filter(([, how]) => how !== undefined);
   const targetIn = (types: readonly EntityTypeDescription[], field: string): string | undefined =>
     types.find(({ name }) => name === type)?.fields[field]?.references;
-  const known = described.get(client);
-  let types = known && failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
-  if (wanted.some(([field]) => targetIn(types, field) === undefined)) {
-    types = await failover.call((region, signal) => region.types({ signal }));
-    described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });
-  }
+  const types = await describedTypes(client, (known) =>
+    wanted.every(([field]) => targetIn(known, field) !== undefined),
+  );
   // The read then fails, and says whether the type is unknown or forbidden.
   if (!types.some(({ name }) => name === type)) return undefined;
   return wanted.map(([field, how]) => {

@@ -12,6 +12,7 @@ import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
 import { cutOffLeaderOf } from '../routing/leader-detours.js';
 import { checkedOptions } from './check-arguments.js';
+import { describedTypes } from './described-types.js';
 import { PositionWarnings } from './position-warnings.js';
 import { Scans } from './query/scans.js';
 import { RequestSteps, type StepOwner } from './request-steps.js';
@@ -19,7 +20,7 @@ import { SessionTokens } from './session-tokens.js';
 import { joinTokens, noteReadableType, shortenTokens } from './token-join.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
 import { traceparentOfCall, traceRetry } from '../tracing.js';
-import { warnOncePerCallSite } from '../warn-once.js';
+import { findCallSite, warnOnceAt, warnOncePerCallSite } from '../warn-once.js';
 
 /** The connections and state that all sessions of one client share. */
 export interface ClientContext {
@@ -203,22 +204,40 @@ export class SessionContext {
       ?.run;
   }
 
-  /** A transaction function can run many times, and only its writes through `tx` take effect once. */
+  /**
+   * A transaction function can run many times, and only its writes through `tx` take effect once. After the
+   * run has ended, this only warns: an unrelated callback can have inherited the async context of the run.
+   */
   rejectInsideTransaction(): void {
     this.transaction?.fail(
       invalidRequest(
         'a transaction function can run many times, so it cannot write, retry or call a service through the session; write through tx, or do this after the transaction',
       ),
     );
+    if (transactions.getStore()?.some(({ request }) => request === this.request))
+      warnOncePerCallSite(
+        'ATOLL_LATE_WRITE',
+        'Code that a transaction function has started writes or calls a service after the function has ended. This is outside the transaction, and can happen once for each run. Await all work inside the function, and write through tx or after the transaction.',
+      );
   }
 
-  /** Call it for each read by id that the application makes through the session. */
-  warnIfUnchecked(consistency: string | undefined): void {
-    if (consistency !== 'strong' || !this.transaction) return;
-    warnOncePerCallSite(
+  /** Call it for each read by id that the application makes through the session. It never rejects. */
+  async warnIfUnchecked(type: string, consistency: string | undefined): Promise<void> {
+    if (!this.transaction) return;
+    const site = findCallSite();
+    if (consistency !== 'strong' && !(await this.isKnownAsStrong(type))) return;
+    warnOnceAt(
+      site,
       'ATOLL_UNCHECKED_READ',
-      'A transaction function reads at the level strong through the session. The commit does not check that read. Read through tx instead.',
+      `A transaction function reads the strong type ${type} through the session. The commit does not check that read. Read through tx instead, or before the transaction if the value may be stale.`,
     );
+  }
+
+  private async isKnownAsStrong(type: string): Promise<boolean> {
+    const isType = ({ name }: { readonly name: string }): boolean => name === type;
+    // The check for a warning must not fail the read.
+    const types = await describedTypes(this.client, (known) => known.some(isType)).catch(() => []);
+    return types.find(isType)?.consistency === 'strong';
   }
 
   newId(purpose: string): string {

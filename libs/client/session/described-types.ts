@@ -1,0 +1,23 @@
+import type { EntityTypeDescription } from '@atoll/api/types.js';
+import type { ClientContext } from './session-context.js';
+
+type Types = readonly EntityTypeDescription[];
+
+const described = new WeakMap<ClientContext, { readonly types: Types; readonly untilMillis: number }>();
+
+/**
+ * The schema as a region has described it last. A deploy can change it, so it is read again after
+ * `refreshMillis`, or if it does not have what the caller needs.
+ */
+export async function describedTypes(
+  client: ClientContext,
+  isEnough: (types: Types) => boolean,
+): Promise<Types> {
+  const { failover, refreshMillis } = client;
+  const known = described.get(client);
+  const cached = known && failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
+  if (isEnough(cached)) return cached;
+  const types = await failover.call((region, signal) => region.types({ signal }));
+  described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });
+  return types;
+}
