@@ -17,6 +17,7 @@ const schema = defineAtoll({
       ...strong,
       fields: { guest: lastWriterWins(z.string()) },
       publish: { fields: ['guest'] },
+      indexes: { byGuest: { by: ['guest'] } },
     }),
     wallet: entity({ ...strong, fields: { cents: boundedCounter({ min: 0 }) } }),
     moved: entity({ ...strong, fields: { cents: counter() } }),
@@ -449,10 +450,12 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
         await session.cart.read(a);
         await session.room.read(a);
         await session.room.readMany([a], { consistency: 'eventual' });
+        await session.room.list();
+        await session.room.query('byGuest', { where: { guest: 'ada' } });
         tx.account.update(a, { cents: { increment: 1 } });
       });
     const warning = [expect.stringContaining('strong type room'), warningAtThisFile('ATOLL_UNCHECKED_READ')];
-    expect(warn.mock.calls).toEqual([warning, warning]);
+    expect(warn.mock.calls).toEqual([warning, warning, warning, warning]);
     expect(types).toHaveBeenCalledOnce();
   });
 

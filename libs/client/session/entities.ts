@@ -383,6 +383,7 @@ export class Entities<E> implements EntityApi<E> {
   private async readList(given: PageOptions & Select<readonly string[] | undefined>): Promise<EntityPage<E>> {
     const { after, limit, select, ...options } = checkedPageOptions(given, ['select']);
     const { context, type } = this;
+    const warned = context.warnIfUnchecked(type, options.consistency);
     const { result, source } = await readInSession(
       context,
       type,
@@ -391,6 +392,7 @@ export class Entities<E> implements EntityApi<E> {
         region.list(type, { after: after ?? undefined, limit, select: selectParameter(select) }, call),
       ({ entities }) => entities.map(({ id }) => id),
     );
+    await warned;
     context.steps.warnings?.noteList();
     context.seenOf(type).noteList(after ?? undefined, result, select);
     const entities = result.entities.map((entity) => readOf<E>(entity, source) as Found<E>);
@@ -410,7 +412,13 @@ export class Entities<E> implements EntityApi<E> {
   query<Result>(index: string, query: unknown = {}, loop?: QueryLoop): Promise<Result> {
     const { context, type } = this;
     context.steps.warnings?.noteList();
-    const read = (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
+    const read = async (given: AnyQuery) => {
+      const [page] = await Promise.all([
+        queryIndex<E>(context, { type, index }, given, loop),
+        context.warnIfUnchecked(type, undefined),
+      ]);
+      return page;
+    };
     const given = query as AnyQuery & AnyInclude;
     return readIncluding(context, type, given, read, ({ entities }) => entities) as Promise<Result>;
   }

@@ -221,7 +221,7 @@ export class SessionContext {
       );
   }
 
-  /** Call it for each read by id that the application makes through the session. It never rejects. */
+  /** Call it for each read, list and query that the application makes through the session. It never rejects. */
   async warnIfUnchecked(type: string, consistency: string | undefined): Promise<void> {
     if (!this.transaction) return;
     const site = findCallSite();
@@ -229,7 +229,7 @@ export class SessionContext {
     warnOnceAt(
       site,
       'ATOLL_UNCHECKED_READ',
-      `A transaction function reads the strong type ${type} through the session. The commit does not check that read. Read through tx instead, or before the transaction if the value may be stale.`,
+      `A transaction function reads the strong type ${type} through the session. The commit does not check that read. Read by id through tx instead, or read before the transaction if the value may be stale.`,
     );
   }
 
