@@ -9,6 +9,8 @@ export { combineRegions, contextOf, createRegionClients } from './connect-atoll.
 export { shownEverywhere } from './convergence.js';
 export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http/http-connection.js';
 export { sharing } from './http/call-lane.js';
+export { buildSharedRequest, encodeSharedCall } from './http/shared-request.js';
+export { buildCall, type ApiCall } from './api-call.js';
 export { createLive } from './live/create-live.js';
 export {
   createMemoryStore,

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
+import { assert, describe, expect, it } from 'vitest';
 import { proofHeader } from '@atoll/adapters/kafka/driver.js';
 import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
+import { hashOf } from '@atoll/adapters/postgres/indexes/index-sql.js';
 import { migrations, recordedName } from '@atoll/adapters/postgres/migrations.js';
 import { storedFormat } from '@atoll/core/entity/entity-state.js';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
@@ -10,8 +11,10 @@ import { shardsDefault } from '@atoll/core/events/sharding.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { readHeartbeatRecord } from '@atoll/engine/anti-entropy/heartbeat-sender.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
+import { decodeResponse, encodeRequest } from '@atoll/engine/protocol/messages.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { backgroundState } from '@atoll/engine/verification/background-verification.js';
+import { mergeRulesDigest } from '@atoll/engine/verification/entity-checks.js';
 import { storedResults } from '@atoll/engine/verification/stored-results.js';
 import * as schemaExports from '@atoll/schema';
 import { injectRecord } from '../simulation/harness/cluster-faults.js';
@@ -20,7 +23,7 @@ import type { ClusterRecord } from '@atoll/adapters/memory/memory-clusters.js';
 import { MemoryWorld } from '../simulation/harness/memory-world.js';
 import { annotatedCommand, byTag, readEntities, wait, writeExampleData } from './example-data.js';
 import { fullEvent, vector } from './example-messages.js';
-import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
+import { advice, allVersions, compatibleVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
 import { authOf, regions } from './keys.js';
 import schema from './schema.js';
 
@@ -94,6 +97,42 @@ const kafka = new Fixture('kafka-and-tokens.json', async () => {
     entities: await world.run(readEntities(us, eventual)),
   };
 });
+
+/** Starts only ap, with the Kafka records of a version. */
+async function startWithRecords(version?: number): Promise<MemoryWorld> {
+  const { atMillis, records } = await kafka.read(version);
+  const world = await startWithout('us', 'eu');
+  await world.clock.advance(atMillis - settleMillis);
+  for (const { origin, shard, ...record } of records)
+    injectRecord(world.clusters.cluster('ap'), origin, shard, toBytes(record));
+  await world.clock.advance(1_000);
+  return world;
+}
+
+/** What ap responds in a verification. Regions compare the digests only if their `rules` are equal. */
+async function digestsOf(version?: number) {
+  const world = await startWithRecords(version);
+  const { handlers } = world.region('ap');
+  const ask = async (request: Parameters<typeof encodeRequest>[0]) =>
+    decodeResponse(await world.run(handlers.request('us', encodeRequest(request, testHashing))), testHashing);
+  const applied = await ask({ kind: 'applied' });
+  assert(applied.kind === 'applied');
+  const rules = mergeRulesDigest({ hashing: testHashing }, schema.entityTypes.get('item')!);
+  const request = { kind: 'digests', type: 'item', rules, cut: applied.cut, from: '', isDeep: true } as const;
+  const all = await ask({ ...request, level: 0, within: [] });
+  assert(all.kind === 'digests');
+  const finer = await ask({ ...request, level: 1, within: all.digests.map(([bucket]) => bucket) });
+  return { rules, responses: [all, finer] };
+}
+
+/** With another hash, two versions would report equal entities as different, or build an index twice. */
+const hashes = new Fixture('hashes.json', async () => ({
+  ...(await digestsOf()),
+  indexes: indexHashes(),
+}));
+
+const indexHashes = () =>
+  ['item', 'shift'].flatMap((type) => [...schema.entityTypes.get(type)!.indexes!.values()].map(hashOf));
 
 const event = new Fixture('event.json', () => encodeEvent(fullEvent));
 
@@ -189,6 +228,14 @@ describe('this build', () => {
   });
 });
 
+it.for(compatibleVersions)('hashes entities and indexes as protocol version %i does', async (version) => {
+  const [recorded, own] = [await hashes.read(version), await digestsOf(version)];
+  expect(indexHashes(), advice.unreadable).toEqual(expect.arrayContaining(recorded.indexes));
+  // Another stored format has other rules.
+  if (storedFormat === (await stored.read(version)).storedFormat)
+    expect({ ...own, indexes: recorded.indexes }, advice.unreadable).toMatchObject(recorded);
+});
+
 describe.for(allVersions)('of protocol version %i, this build', (version) => {
   it('keeps each migration unchanged', async () => {
     const [recorded, own] = [await stored.read(version), await stored.produce()];
@@ -219,12 +266,8 @@ describe.for(allVersions)('of protocol version %i, this build', (version) => {
 
   it('reads the Kafka records, the tokens and the mutation ids', async () => {
     const recorded = await kafka.read(version);
-    const { records, control, tokens, cursors, entities } = recorded;
-    const world = await startWithout('us', 'eu');
-    await world.clock.advance(recorded.atMillis - settleMillis);
-    for (const { origin, shard, ...record } of records)
-      injectRecord(world.clusters.cluster('ap'), origin, shard, toBytes(record));
-    await world.clock.advance(1_000);
+    const { control, tokens, cursors, entities } = recorded;
+    const world = await startWithRecords(version);
     const ap = world.region('ap');
     await expectReadable(async () => {
       expect(names).toEqual(recorded.names);

@@ -71,7 +71,7 @@ export interface Heartbeat {
   readonly wallMillis?: number;
   /** Absent before the first renewal. */
   readonly renewals?: SignedRenewals;
-  /** Absent: version 1. */
+  /** Absent in the response to a cursor request, which a process relays as a heartbeat. */
   readonly protocol?: ProtocolRange;
   /** Why the sender cannot publish to the Kafka cluster of the receiver, for operators. */
   readonly publishFailure?: string;

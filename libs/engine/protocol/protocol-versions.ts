@@ -21,7 +21,8 @@ export class ProtocolVersions {
     private readonly parts: Pick<RegionPorts, 'clock' | 'telemetry'> & { readonly region: string },
   ) {}
 
-  heartbeatReceived({ region, protocol = { version: 1, oldest: 1 } }: Heartbeat): void {
+  heartbeatReceived({ region, protocol }: Heartbeat): void {
+    if (protocol === undefined) return;
     const { clock, telemetry } = this.parts;
     const atMillis = clock.monotonicMillis();
     const before = this.rejections.get(region);

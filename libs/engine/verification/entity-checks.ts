@@ -117,7 +117,7 @@ const notReplayable = { digest: '', isCorrect: false };
  * A digest of the storage format and the options of a type. Regions with equal digests compute equal states
  * from equal events.
  */
-export function mergeRulesDigest({ hashing }: RegionContext, options: TypeOptions): string {
+export function mergeRulesDigest({ hashing }: Pick<RegionContext, 'hashing'>, options: TypeOptions): string {
   return hashing.sha256OfText(canonicalText([storedFormat, encodeOptions(options)])).slice(0, 11);
 }
 
