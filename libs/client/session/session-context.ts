@@ -221,7 +221,7 @@ export class SessionContext {
       );
   }
 
-  /** Call it for each read, list and query that the application makes through the session. It never rejects. */
+  /** Call it for each read, list and query of the application through the session. It never rejects. */
   async warnIfUnchecked(type: string, consistency: string | undefined): Promise<void> {
     if (!this.transaction) return;
     const site = findCallSite();
