@@ -14,7 +14,7 @@ export function warnOncePerCallSite(code: string, message: string): void {
 export function warnOnceAt(site: string | undefined, code: string, message: string): void {
   if (warned.size === warningsMax) return;
   // An application that is bundled with the client has no file of its own.
-  const key = site ?? message;
+  const key = `${code} ${site ?? message}`;
   if (warned.has(key)) return;
   warned.add(key);
   process.emitWarning(message, { type: 'AtollWarning', code, ...(site && { detail: `    at ${site}` }) });

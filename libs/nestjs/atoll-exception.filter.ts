@@ -7,8 +7,8 @@ import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/e
 import { AtollError, NoResponse, OutcomeUnknown, RequestRejected, ValueTaken } from '@atoll/client';
 import { emptyMetadata, grpcCallOf } from './grpc-server-call.js';
 
-/** During an outage each request fails, so not each is logged. */
-const noResponseLogMillis = 10_000;
+/** An outage or a caller's bad input can fail every request, so a warning of one kind has this interval. */
+const warningIntervalMillis = 10_000;
 
 /** Errors that say that this service is not set up correctly. Its own clients can do nothing about them. */
 const ownFaults: ReadonlySet<string> = new Set([
@@ -53,7 +53,7 @@ function isMapped(context: ArgumentsHost): boolean {
 @Catch(MappedError)
 export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   private readonly logger = new Logger('Atoll');
-  private loggedMillis = -Infinity;
+  private readonly warnedMillis = { 'no response': -Infinity, 'invalid call': -Infinity };
 
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
@@ -66,8 +66,14 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const code = isOwnFault ? 'internal' : error.code;
     if (isOwnFault) this.logger.error(error.message, error.stack);
     // The client library has rejected a call. The cause can be the caller's input or the service's code.
-    if (code === 'invalid_request' && !(error instanceof RequestRejected)) this.logger.warn(error.stack);
-    if (error instanceof NoResponse) this.logNoResponse(error);
+    if (code === 'invalid_request' && !(error instanceof RequestRejected))
+      this.warn('invalid call', error.stack);
+    // The response hides the addresses of the regions, so only the log says what is down.
+    if (error instanceof NoResponse)
+      this.warn(
+        'no response',
+        `${error.message}. Check that the regions run; in development, start \`atoll dev\``,
+      );
     // The response leaves out the cause, which can have the address of the other service.
     if (error instanceof OutcomeUnknown) this.logger.error(error.message, inspect(error.cause));
     const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
@@ -105,11 +111,10 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     httpAdapter.reply(response, problem, httpStatus);
   }
 
-  /** The response hides the addresses of the regions, so only the log says what is down. */
-  private logNoResponse({ message }: NoResponse): void {
-    if (performance.now() - this.loggedMillis < noResponseLogMillis) return;
-    this.loggedMillis = performance.now();
-    this.logger.warn(`${message}. Check that the regions run; in development, start \`atoll dev\``);
+  private warn(kind: keyof typeof this.warnedMillis, message: string | undefined): void {
+    if (performance.now() - this.warnedMillis[kind] < warningIntervalMillis) return;
+    this.warnedMillis[kind] = performance.now();
+    this.logger.warn(message);
   }
 }
 

@@ -77,7 +77,7 @@ function losesFormat(rules: readonly ZodDefinition[]): boolean {
   return formats.slice(0, -1).some(({ pattern }) => !pattern);
 }
 
-/** The JSON Schema shows the checks of these types only, and not those of a union or an enum. */
+/** The JSON Schema shows only the checks of strings, numbers and arrays, and not those of a union. */
 function losesChecks([schema, ...checks]: readonly ZodDefinition[]): boolean {
   return checks.some(isCheck) && !['string', 'number', 'array', 'tuple'].includes(schema?.type ?? '');
 }

@@ -352,7 +352,7 @@ describe('a Nest service with AtollModule', () => {
     onTestFinished(() => warn.mockRestore());
     const invalid = { status: 400, body: { code: 'invalid_request' } };
     expect(await send('GET', '/carts/a/rejected')).toMatchObject(invalid);
-    expect(await send('POST', '/carts/a/misuse')).toMatchObject(invalid);
+    for (const id of 'ab') expect(await send('POST', `/carts/${id}/misuse`)).toMatchObject(invalid);
     expect(warn.mock.calls).toEqual([[expect.stringMatching(/take: expected an array.*CartsController/s)]]);
   });
 

@@ -447,7 +447,7 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
     expect(types).not.toHaveBeenCalled();
     for (const purpose of ['first', 'second'])
       await session.transact(key, purpose, async (tx) => {
-        await session.cart.read(a);
+        await Promise.all([session.cart.read(a), session.cart.read(a)]);
         await session.room.read(a);
         await session.room.readMany([a], { consistency: 'eventual' });
         await session.room.list();

@@ -591,12 +591,12 @@ export const mutants = [
   },
   {
     rule: '§5',
-    name: 'a write is the retry of a failed write whose value the request has replaced',
+    name: 'a write overtakes an earlier write of its field whose outcome is unknown',
     file: 'libs/client/session/request-steps.ts',
-    find: 'if (!earlier) this.noteNewWrite(changes);',
+    find: 'if (error.retryable) this.openWrites.add(failure, sent);',
     replace: '',
     spec: 'libs/client/session/request-steps.gate.spec.ts',
-    test: 'is rejected after a write that can have replaced its effect',
+    test: 'is not stored after the write in finally',
   },
   {
     rule: '§8',

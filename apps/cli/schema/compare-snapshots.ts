@@ -317,7 +317,7 @@ function withEarlierValues<T extends ValueSnapshot>(
   if (was.unchecked && !is.unchecked && is.value && ofLatest.length === 0)
     report.needsAccept(
       ' no longer has rules that the check cannot see',
-      'The check cannot judge this change: without a flag of a pattern, for example, stored values may not fit',
+      'The check cannot judge this change. For example, a pattern without its flag can reject stored values',
       'Check that the value schema still accepts all stored values and all writes of your clients',
     );
   const earlierValues = [...(was.earlierValues ?? []), latest].filter((earlier) => {

@@ -51,25 +51,20 @@ export async function batch(
     const { purpose, ...change } = checkedOptions(one);
     return { change, encoded: encodeChange(change), purpose: checkedPurpose(purpose) };
   });
-  const entries: Entry[] = [];
-  try {
-    for (const { change, encoded, purpose } of checked) {
-      const { note } = change;
-      const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
-      const mutationId = context.mutationId(step.name);
-      entries.push({
-        change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
-        step,
-        isBasedOnSyncing: isBasedOnSyncing(change),
-        attempts: new WriteAttempts(context.canBeRetried),
-      });
-    }
-  } catch (error) {
-    // The changes before the rejected one keep their steps for a later call.
-    for (const { step } of entries) step.failed(notSent());
-    throw error;
-  }
-  for (const request of splitIntoRequests(entries)) {
+  const entries = checked.map(({ change, encoded, purpose }): Entry => {
+    const { note } = change;
+    const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
+    const mutationId = context.mutationId(step.name);
+    return {
+      change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
+      step,
+      isBasedOnSyncing: isBasedOnSyncing(change),
+      attempts: new WriteAttempts(context.canBeRetried),
+    };
+  });
+  for (const entry of entries) checkOrder(entry);
+  const requests = entries.some(({ outcome }) => outcome) ? [] : splitIntoRequests(entries);
+  for (const request of requests) {
     const parts = splitByOwner(context, request);
     await Promise.all(parts.map((part) => sendChanges(context, part, options)));
     // A change that may still be stored must not be overtaken by a later one of its entity.
@@ -82,6 +77,16 @@ export async function batch(
     if (outcome) traceFailure(error);
     return { ok: false, error };
   });
+}
+
+/** Gives the entry its outcome if it must wait for a failed write of an earlier call. */
+function checkOrder(entry: Entry): void {
+  try {
+    entry.step.checkOrder([entry.change]);
+  } catch (error) {
+    if (!(error instanceof AtollError)) throw error;
+    entry.outcome = { ok: false, error };
+  }
 }
 
 /**

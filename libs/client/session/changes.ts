@@ -349,6 +349,7 @@ export async function transact(
   const step = context.steps.nextWrite(['transaction', subjects], encoded, checkedPurpose(purpose));
   const mutationId = context.mutationId(step.name);
   try {
+    step.checkOrder(encoded);
     const result = await context.write(encoded, options, (region, call) =>
       region.transact(encoded, { ...call, mutationId, note }),
     );

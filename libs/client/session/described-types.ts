@@ -4,6 +4,8 @@ import type { ClientContext } from './session-context.js';
 type Types = readonly EntityTypeDescription[];
 
 const described = new WeakMap<ClientContext, { readonly types: Types; readonly untilMillis: number }>();
+/** Parallel calls share one request. */
+const requests = new WeakMap<ClientContext, Promise<Types>>();
 
 /**
  * The schema as a region has described it last. A deploy can change it, so it is read again after
@@ -13,10 +15,16 @@ export async function describedTypes(
   client: ClientContext,
   isEnough: (types: Types) => boolean,
 ): Promise<Types> {
-  const { failover, refreshMillis } = client;
   const known = described.get(client);
-  const cached = known && failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
+  const cached = known && client.failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
   if (isEnough(cached)) return cached;
+  const request = requests.get(client) ?? requestTypes(client).finally(() => requests.delete(client));
+  requests.set(client, request);
+  return request;
+}
+
+async function requestTypes(client: ClientContext): Promise<Types> {
+  const { failover, refreshMillis } = client;
   const types = await failover.call((region, signal) => region.types({ signal }));
   described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });
   return types;

@@ -626,6 +626,7 @@ export class Entities<E> implements EntityApi<E> {
       mutationId = context.mutationId(step.name, onlyRegion ?? reservedIn);
     }
     try {
+      step?.checkOrder([encoded]);
       const [rejection] = isBasedOnSyncing(change) ? await checkWholeValues(context, [encoded]) : [];
       if (rejection) throw rejection;
       const result = await context.write(

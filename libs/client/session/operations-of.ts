@@ -73,10 +73,9 @@ export function operationsOf(fields: unknown, estimate?: string): readonly Field
   );
 }
 
-/** The operation at the end of a chain of `at`, its operator, and the keys that lead to it. */
+/** The operation at the end of a chain of `at`, and the keys that lead to it. */
 export function innermostOf(operation: object): {
   readonly inner: Readonly<Record<string, unknown>>;
-  readonly op: unknown;
   readonly keys: readonly unknown[];
 } {
   const keys: unknown[] = [];
@@ -84,7 +83,7 @@ export function innermostOf(operation: object): {
   // The limit ends a circular operation, which is rejected when it is sent.
   for (; inner['op'] === 'at' && isPlainObject(inner['then']) && keys.length < 100; inner = inner['then'])
     keys.push(inner['key']);
-  return { inner, op: inner['op'], keys };
+  return { inner, keys };
 }
 
 /** A retried request must send the same operations, also if the properties of its body have another order. */

@@ -23,7 +23,7 @@ const relativeOperators: ReadonlySet<unknown> = new Set([
   ...['reserve', 'transfer'],
 ]);
 
-/** A job or a stream can run for a long time. The check forgets all uses when it has this number. */
+/** A job or a stream can run for a long time. The check forgets all uses at this limit. */
 const usesMax = 10_000;
 const listRead = 'list';
 const examples = {
@@ -71,8 +71,8 @@ export class PositionWarnings {
     const fields = new Map<string, string>();
     for (const { type, id, operations = [] } of changes)
       for (const operation of operations) {
-        const { op, keys } = innermostOf(operation);
-        if (relativeOperators.has(op))
+        const { inner, keys } = innermostOf(operation);
+        if (relativeOperators.has(inner['op']))
           fields.set(
             this.useOf([purpose ?? '', entities, type, id, operation.field, ...keys]),
             `${type}.${operation.field}`,
@@ -93,8 +93,8 @@ export class PositionWarnings {
   }
 
   /**
-   * @param names what distinguishes the call. None are needed inside `within`, whose run has its purpose
-   * @returns a function to call if the call fails. Inside `within`, the failure of the run has that effect
+   * @param names the partition key and purpose. Empty inside `within`, whose run has the purpose
+   * @returns a function to call if the call fails. It is not needed inside `within`
    */
   checkCall(method: keyof typeof examples, ...names: readonly string[]): () => void {
     const use = this.useOf([method, ...names]);

@@ -82,6 +82,7 @@ async function untilDone<T>(call: () => Promise<T>): Promise<T> {
 
 const fails = (call: Promise<unknown>) => expect(call).rejects.toMatchObject({ retryable: true });
 const openOutcome = () => new AtollError('unavailable', 'no response', { retryable: true });
+const mustWait = { code: 'unavailable', retryable: true, message: expect.stringContaining('was not sent') };
 const sale = { sold: { increment: 1 } };
 const edit = { edits: { increment: 1 } };
 const lossesOfAttempts: Loss[][] = [['request', 'response'], [], ['response', 'request', 'response']];
@@ -215,16 +216,13 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     ['the removal of its key', hourOf('ada'), update({ hours: { removeKeys: 'ada' } })],
     ['a delete', update(sale), remove],
     ['a create', remove, (items, id) => items.create(id, sale)],
-  ])('is rejected after a write that can have replaced its effect: %s', async (_, write, between) => {
+  ])('keeps a later write waiting that would replace its effect: %s', async (_, write, later) => {
     const { id, attempt } = await newRequest();
     const { item } = attempt('response');
     await fails(write(item, id));
-    await between(item, id);
-    for (const _repeat of [1, 2])
-      await expect(write(item, id)).rejects.toMatchObject({
-        code: 'invalid_request',
-        message: expect.stringContaining('has changed the same field since'),
-      });
+    await expect(later(item, id)).rejects.toMatchObject(mustWait);
+    expect(await write(item, id)).toMatchObject({ replayed: true });
+    expect(await later(item, id)).toMatchObject({ replayed: false });
   });
 
   it.each<[string, Write, Write]>([
@@ -241,25 +239,75 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     expect(await write(item, id)).toMatchObject({ replayed: true });
   });
 
-  it('is rejected after a transaction function has written its field', async () => {
-    const { id, attempt } = await newRequest();
-    await other().unique(unique).create(id, { email: id });
-    const session = attempt('response');
-    const rename = () => session.user.update(id, { name: 'busy' });
-    await fails(rename());
-    await session.transact('u', 'rename', (tx) => void tx.user.update(id, { name: 'idle' }));
-    await expect(rename()).rejects.toThrow('has changed the same field since');
+  type Rename = (session: Shop, id: string, name: string) => Promise<unknown>;
+  describe.each<[string, Rename]>([
+    ['update', ({ user }, id, name) => user.update(id, { name })],
+    ['transact', (session, id, name) => session.transact([{ type: 'user', id, update: { name } }])],
+    [
+      'a transaction function',
+      (session, id, name) => session.transact('u', name, (tx) => tx.user.update(id, { name })),
+    ],
+    ['unique', (session, id, name) => session.unique(unique).update(id, { name })],
+    [
+      'batch',
+      async (session, id, name) => {
+        const [outcome] = await session.batch([{ type: 'user', id, update: { name } }]);
+        if (!outcome?.ok) throw outcome?.error;
+      },
+    ],
+  ])('with %s', (_, rename) => {
+    async function newUser() {
+      const { id, attempt } = await newRequest();
+      await other().unique(unique).create(id, { email: id });
+      // Names are unique, so each has the id after its first word.
+      const nameOf = async () =>
+        (await other().user.read(id, { consistency: 'strong' })).value?.name?.split(' ')[0];
+      const work = (session: Shop) =>
+        rename(session, id, `busy ${id}`).finally(() => rename(session, id, `idle ${id}`));
+      return { id, attempt, nameOf, work };
+    }
+
+    it('is not stored after the write in finally, when the request is retried', async () => {
+      const { attempt, nameOf, work } = await newUser();
+      await fails(work(attempt('request')));
+      await work(attempt());
+      expect(await nameOf()).toBe('idle');
+    });
+
+    it('is not stored after the write in finally, when session.retry repeats it', async () => {
+      const { attempt, nameOf, work } = await newUser();
+      const session = attempt('request');
+      await session.retry('work', () => work(session));
+      expect(await nameOf()).toBe('idle');
+    });
+
+    it('leaves the value of the last successful write if a loop catches its failure', async () => {
+      const { id, attempt, nameOf } = await newUser();
+      const session = attempt('response');
+      for (const name of ['busy', 'idle']) await rename(session, id, `${name} ${id}`).catch(() => undefined);
+      await rename(session, id, `busy ${id}`);
+      expect(await nameOf()).toBe('busy');
+    });
   });
 
-  it('leaves the other changes of a batch their steps if it is rejected', async () => {
-    const { id, attempt, state } = await newRequest();
-    const change = (update: typeof sale | { label: string }) => ({ type: 'item' as const, id, update });
-    const session = attempt('response');
-    await fails(session.item.update(id, { label: 'busy' }));
-    await session.item.update(id, { label: 'idle' });
-    await expect(session.batch([change(sale), change({ label: 'busy' })])).rejects.toThrow('was not sent');
-    for (const next of [session, attempt()]) await next.batch([change(sale)]);
-    expect(await state()).toMatchObject({ sold: 1 });
+  it('keeps the next round of an earlier conditional loop waiting', async () => {
+    const { id, attempt } = await newRequest();
+    const stale = await other().item.read(id);
+    await other().item.update(id, { label: 'new' });
+    const { item } = attempt('none', 'response');
+    const release = (ifUnchanged: typeof stale) => item.update(id, { label: 'idle' }, { ifUnchanged });
+    await expect(release(stale)).rejects.toThrow('precondition_failed');
+    await fails(item.update(id, { label: 'busy' }));
+    await expect(release(await item.read(id))).rejects.toMatchObject(mustWait);
+  });
+
+  it('notices another value in an object that the handler has changed', async () => {
+    const { id, attempt } = await newRequest();
+    const { item } = attempt('response');
+    const label = { status: 'busy' };
+    await fails(item.update(id, { label: { set: label } }));
+    label.status = 'idle';
+    await expect(item.update(id, { label: { set: label } })).rejects.toMatchObject(mustWait);
   });
 
   it('stays one step in a loop that also gets precondition_failed', async () => {

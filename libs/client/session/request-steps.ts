@@ -6,13 +6,19 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
-import { AtollError, invalidRequest, mayHaveTakenEffect } from '../errors.js';
+import { AtollError, mayHaveTakenEffect } from '../errors.js';
 import { digestOf } from '../request-ids.js';
+import { OpenWrites } from './open-writes.js';
 import type { PositionWarnings } from './position-warnings.js';
-import { dependOnOrder } from './write-order.js';
 
 export interface WriteStep {
   readonly name: string;
+  /**
+   * Call it before the changes are sent.
+   *
+   * @throws AtollError `unavailable` if they must wait for an earlier write that has failed: see `OpenWrites`
+   */
+  checkOrder(changes: readonly TransactionChange[]): void;
   /** Call it with the final error of the write. */
   failed(error: unknown): void;
 }
@@ -49,10 +55,8 @@ interface Failure {
   readonly step: Step;
   /** The next call with this content takes the step. */
   readonly content?: string | undefined;
-  /** The changes of a write that may have been stored. */
-  readonly changes?: readonly TransactionChange[];
-  /** True if a later write of the request can have replaced the effect of `changes`. */
-  isOvertaken?: boolean;
+  /** How many writes the session had begun before this one. Its repeat keeps that position. */
+  readonly position?: number;
   /** The next conditional write takes the step, with any values. */
   readonly isRoundOfLoop?: boolean;
   /**
@@ -84,6 +88,8 @@ const runs = new AsyncLocalStorage<readonly Run[]>();
 export class RequestSteps {
   private readonly counts = new WeakMap<Run | RequestSteps, Map<string, number>>();
   private readonly failures = new Map<string, Failure[]>();
+  private readonly openWrites = new OpenWrites<Failure>();
+  private writeCount = 0;
 
   /**
    * @param hasKey a session without a key may live as long as its process, and needs no names
@@ -99,10 +105,9 @@ export class RequestSteps {
     return this.hasKey ? this.newStep(canonicalText(changed)).name : '';
   }
 
-  /** @throws AtollError `invalid_request` if the write is equal to a failed one that was overtaken */
   nextWrite(changed: readonly Json[], changes: readonly TransactionChange[], purpose?: string): WriteStep {
     const forget = this.warnings?.checkWrite(changes, purpose);
-    if (!this.hasKey) return { name: '', failed: () => forget?.() };
+    if (!this.hasKey) return { name: '', checkOrder: () => undefined, failed: () => forget?.() };
     const subject = canonicalText(purpose === undefined ? changed : [...changed, purpose]);
     const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
@@ -112,20 +117,25 @@ export class RequestSteps {
       ((canLoop && isRoundOfLoop) || (canLoop === wasConditional && isEqual(rejectedContent))) &&
       step.run === this.currentRun &&
       (creates || !step.creates);
-    if (this.findFailure(subject, ({ isOvertaken = false, content }) => isOvertaken && isEqual(content)))
-      throw overtakenRepeat(changes);
-    const earlier =
-      this.takeFailed(subject, ({ content }) => isEqual(content)) ?? this.takeFailed(subject, isNextRound);
-    if (!earlier) this.noteNewWrite(changes);
-    const step = earlier ?? { ...this.newStep(subject), creates };
+    const repeated = this.takeFailed(subject, ({ content }) => isEqual(content));
+    const earlier = repeated ?? this.takeFailed(subject, isNextRound);
+    const step = earlier?.step ?? { ...this.newStep(subject), creates };
+    const position = repeated?.position ?? this.writeCount++;
+    let sent = changes;
     return {
       name: step.name,
+      checkOrder: (toSend) => {
+        sent = toSend;
+        this.checkOrder(toSend, position);
+      },
       failed: (error) => {
         forget?.();
         const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
-        if (error instanceof AtollError && isTransient(error))
-          this.addFailure({ step, isRoundOfLoop, changes, content: contentOf(changes) });
-        else
+        if (error instanceof AtollError && isTransient(error)) {
+          const failure = { step, position, isRoundOfLoop, content: contentOf(changes) };
+          this.addFailure(failure);
+          if (error.retryable) this.openWrites.add(failure, sent);
+        } else
           this.addFailure({
             step,
             isRoundOfLoop,
@@ -137,16 +147,6 @@ export class RequestSteps {
   }
 
   /**
-   * Example: `status: 'busy'` is stored, but its response is lost. The handler writes 'idle', and then 'busy'
-   * again. As a retry, that last write would succeed without an effect, and leave 'idle'. As a new write, it
-   * would not take effect exactly once. The client cannot know which is meant, so it rejects that write.
-   */
-  noteNewWrite(changes: readonly TransactionChange[]): void {
-    for (const failures of this.failures.values())
-      for (const failure of failures) failure.isOvertaken ||= dependOnOrder(failure.changes ?? [], changes);
-  }
-
-  /**
    * The step of a transaction function. Its name does not depend on its writes, which differ between its
    * runs.
    */
@@ -155,6 +155,7 @@ export class RequestSteps {
     const step = this.nextWrite(['transaction function', partitionKey], [], purpose);
     return {
       name: step.name,
+      checkOrder: (changes) => step.checkOrder(changes),
       failed: (error) => {
         forget?.();
         step.failed(error);
@@ -183,7 +184,8 @@ export class RequestSteps {
     const runWork = warnings ? (name: string) => warnings.within(changed, () => start(name)) : start;
     if (!this.hasKey) return runWork('');
     const subject = canonicalText(changed);
-    const step = this.takeFailed(subject, (failure) => failure.content === content) ?? this.newStep(subject);
+    const step =
+      this.takeFailed(subject, (failure) => failure.content === content)?.step ?? this.newStep(subject);
     const { request, deployment = '' } = this.owner;
     const prefix = `${step.name} in ${deployment}: `;
     // Without the filter, the list would grow for ever if each job starts the next one.
@@ -217,22 +219,28 @@ export class RequestSteps {
     return { name: `${run?.prefix ?? ''}${subject} ${count}`, subject, run };
   }
 
+  private checkOrder(changes: readonly TransactionChange[], position: number): void {
+    // The next run of a repeated work makes its failed writes again, in their order.
+    const isEarlier = (failure: Failure) =>
+      (failure.position ?? 0) < position && !isRepeated(failure.step.run);
+    const change = changes.find((one) => this.openWrites.conflictWith(one, isEarlier));
+    if (change === undefined) return;
+    const detail =
+      `the write of ${change.type} "${change.id}" was not sent, because an earlier write of this request to ` +
+      'the same field has an unknown outcome. Repeat that write first, or retry the request';
+    throw new AtollError('unavailable', detail, { retryable: true });
+  }
+
   private addFailure(failure: Failure): void {
     getOrPut(this.failures, failure.step.subject, () => []).push(failure);
   }
 
-  private findFailure(subject: string, matches: (failure: Failure) => boolean): Failure | undefined {
-    return this.failures
-      .get(subject)
-      ?.find((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
-  }
-
-  private takeFailed(subject: string, matches: (failure: Failure) => boolean): Step | undefined {
-    const failure = this.findFailure(subject, matches);
-    if (failure === undefined) return undefined;
+  private takeFailed(subject: string, matches: (failure: Failure) => boolean): Failure | undefined {
     const failures = this.failures.get(subject) ?? [];
-    failures.splice(failures.indexOf(failure), 1);
-    return failure.step;
+    const index = failures.findIndex((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
+    const [failure] = index < 0 ? [] : failures.splice(index, 1);
+    if (failure) this.openWrites.delete(failure);
+    return failure;
   }
 
   /** A run that has ended leaves its failed steps to its caller, until it is repeated. */
@@ -241,13 +249,8 @@ export class RequestSteps {
   }
 }
 
-function overtakenRepeat(changes: readonly TransactionChange[]): AtollError {
-  const entities = changes.map(({ type, id }) => `${type} "${id}"`).join(', ');
-  return invalidRequest(
-    `this write of ${entities} was not sent. It is equal to a failed write that may have been stored, and ` +
-      'the request has changed the same field since. If it is a new write, give it its own purpose. ' +
-      'If it is a retry, make it before the next write to that field',
-  );
+function isRepeated(run: Run | undefined): boolean {
+  return run !== undefined && (run.state === 'repeated' || isRepeated(run.parent));
 }
 
 /** A session gets `session_lost_writes` only once, so the same write can succeed afterwards. */

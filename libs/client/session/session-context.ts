@@ -217,7 +217,7 @@ export class SessionContext {
     if (transactions.getStore()?.some(({ request }) => request === this.request))
       warnOncePerCallSite(
         'ATOLL_LATE_WRITE',
-        'Code that a transaction function has started writes or calls a service after the function has ended. This is outside the transaction, and can happen once for each run. Await all work inside the function, and write through tx or after the transaction.',
+        'Code that a transaction function has started writes or calls a service after the function has ended. This is outside the transaction, and each run of the function repeats it. Await all work inside the function, and write through tx or after the transaction.',
       );
   }
 

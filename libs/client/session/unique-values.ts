@@ -156,6 +156,7 @@ export class UniqueValues {
       checkedPurpose(purpose),
     );
     try {
+      step.checkOrder([encoded]);
       await commitRuns(context, {
         mutationId: context.mutationId(step.name),
         partitionKey: partitionKey(await this.readPartitionRule(), id),

@@ -33,7 +33,11 @@ export async function transactFunction(context: SessionContext, call: Transactio
   const step = context.steps.nextTransaction(partitionKey, purpose);
   const mutationId = context.mutationId(step.name);
   const readOptions = maxWaitMillis === undefined ? {} : { maxWaitMillis };
-  const run = () => runOnce(context, new OpenTransaction(context, mutationId, readOptions), work);
+  const run = async () => {
+    const decided = await runOnce(context, new OpenTransaction(context, mutationId, readOptions), work);
+    if ('changes' in decided) step.checkOrder(decided.changes);
+    return decided;
+  };
   try {
     const result = await commitRuns(context, { partitionKey, mutationId, options, run });
     if (result !== undefined) return result === '' ? undefined : parseTrustedJson(result);
@@ -55,7 +59,6 @@ async function runOnce(
   try {
     const value = await context.runInside(transaction, () => work(transaction));
     decided = { changes: transaction.finishChanges(), result: encodeResult(value) };
-    context.steps.noteNewWrite(decided.changes);
   } catch (error) {
     decided = { error };
   }

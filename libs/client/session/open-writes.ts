@@ -1,0 +1,83 @@
+import { inspect } from 'node:util';
+import type { TransactionChange } from '@atoll/api/types.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { innermostOf } from './operations-of.js';
+
+/** Two such operations of one field give the same value in either order. */
+const commutativeOperators: ReadonlySet<unknown> = new Set([
+  ...['increment', 'spend', 'refund', 'reserve', 'confirm', 'cancel', 'transfer'],
+  ...['raise', 'lower', 'advance'],
+]);
+
+/** An operation or a delete, without references to objects that the application can change. */
+interface Effect {
+  /** The field, its map keys and its set element, each followed by a line break. Empty for a delete. */
+  readonly path: string;
+  readonly isCommutative: boolean;
+  readonly text: string;
+}
+
+/**
+ * The writes of a request that have failed with a retryable error, and were not repeated yet.
+ *
+ * Such a write may or may not be stored, so no later write may give its field another value. Example: a
+ * handler sets `status` to 'busy', and in `finally` to 'idle'. The first write is lost on its way. If the
+ * second were stored, the retry of the request would store only the first, and leave 'busy'.
+ */
+export class OpenWrites<Write> {
+  private readonly byEntity = new Map<string, Map<Write, readonly Effect[]>>();
+  private readonly entitiesOf = new Map<Write, readonly string[]>();
+
+  add(write: Write, changes: readonly TransactionChange[]): void {
+    this.entitiesOf.set(write, changes.map(entityOf));
+    for (const change of changes)
+      getOrPut(this.byEntity, entityOf(change), () => new Map()).set(write, effectsOf(change));
+  }
+
+  delete(write: Write): void {
+    for (const entity of this.entitiesOf.get(write) ?? []) {
+      const writes = this.byEntity.get(entity);
+      writes?.delete(write);
+      if (writes?.size === 0) this.byEntity.delete(entity);
+    }
+    this.entitiesOf.delete(write);
+  }
+
+  /** Whether the value of the entity depends on the order of `change` and of an open write that `applies`. */
+  conflictWith(change: TransactionChange, applies: (write: Write) => boolean): boolean {
+    const writes = this.byEntity.get(entityOf(change));
+    if (writes === undefined) return false;
+    const effects = effectsOf(change);
+    for (const [write, others] of writes)
+      if (applies(write) && effects.some((effect) => others.some((other) => dependOnOrder(effect, other))))
+        return true;
+    return false;
+  }
+}
+
+function entityOf({ type, id }: TransactionChange): string {
+  return `${type}/${id}`;
+}
+
+function effectsOf({ kind, operations = [] }: TransactionChange): readonly Effect[] {
+  if (kind === 'delete') return [{ path: '', isCommutative: false, text: kind }];
+  return operations.map((operation) => {
+    const { inner, keys } = innermostOf(operation);
+    const parts = [operation.field, ...keys, inner['key'], inner['element']];
+    return {
+      path: parts.map((part) => (part === undefined ? '' : `${textOf(part)}\n`)).join(''),
+      isCommutative: commutativeOperators.has(inner['op']),
+      text: textOf(operation),
+    };
+  });
+}
+
+/** `JSON.stringify` would throw for a bigint or a circular value. */
+function textOf(value: unknown): string {
+  return inspect(value, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null });
+}
+
+function dependOnOrder(a: Effect, b: Effect): boolean {
+  const overlap = a.path.startsWith(b.path) || b.path.startsWith(a.path);
+  return overlap && a.text !== b.text && !(a.isCommutative && b.isCommutative);
+}
