@@ -11,6 +11,9 @@ const conditions = ['atoll-source', 'node'];
 /** Nest needs decorator metadata for constructor types. */
 const oxc = { decorator: { legacy: true, emitDecoratorMetadata: true } };
 
+/** test/packages/nest-versions.long.spec.ts sets the variable. */
+const nestFolder = process.env.ATOLL_NEST_FOLDER;
+
 /** Gives services the Nest that is installed in a folder. The regions keep their own. */
 function nestFrom(folder: string): Plugin {
   const require = createRequire(`${folder}/package.json`);
@@ -82,7 +85,10 @@ function project(
       setupFiles: [
         './test/fixed-seed.ts',
         ...(process.env.ATOLL_SHARE_ALL_CALLS ? ['./test/share-all-calls.ts'] : []),
+        ...(nestFolder ? ['./test/check-loaded-nest.ts'] : []),
       ],
+      // The cache keeps the resolved paths of imports, and would mix the Nest of different folders.
+      fsModuleCache: nestFolder === undefined,
       pool: 'forks',
       execArgv: [...nodeOptions],
       testTimeout: timeoutMillis,
@@ -105,8 +111,7 @@ process.off('beforeExit', process.exit).once('beforeExit', process.exit);
 
 export default defineConfig({
   ...shared,
-  // test/packages/nest-11.long.spec.ts sets the variable.
-  plugins: process.env.ATOLL_NEST_11 ? [nestFrom(process.env.ATOLL_NEST_11)] : [],
+  plugins: nestFolder ? [nestFrom(nestFolder)] : [],
   test: {
     // A name begins with the suite of the project: see scripts/test-suites.mjs.
     projects: [

@@ -33,6 +33,7 @@ const namedParts = [
   'browsers',
   'tour',
   'windows',
+  'nest-versions',
 ];
 
 /** The drills in two halves. */

@@ -123,6 +123,7 @@ jobs:
           - browsers
           - tour
           - windows
+          - nest-versions
           - mutants
           - shared-requests
           - drills-1

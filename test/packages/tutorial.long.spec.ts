@@ -12,6 +12,7 @@ import { launchChromium } from '../integration/browsers/console-browser.js';
 import { repositoryRoot } from '../paths.js';
 import { environmentWithOnlyNode, terminalEnvironment } from './only-node.js';
 import { installMillisMax, packAll, packagesFolder } from './pack-all.js';
+import { installedNestVersions, newestVersions } from './package-versions.js';
 import { TutorialReader } from './tutorial-reader.js';
 import { withPnpm } from './with-pnpm.js';
 
@@ -61,6 +62,14 @@ function forPnpm(tutorial: string): string {
   return tutorial.replace(/\bnpm\b(?! init| pkg)/g, 'pnpm').replaceAll('run atoll --', 'run atoll');
 }
 
+async function expectNewestNest(project: string, manager: string): Promise<void> {
+  const installed = installedNestVersions(project);
+  console.log(`The tutorial with ${manager} has installed:`, installed);
+  expect(installed).toHaveProperty(['@nestjs/cli']);
+  const why = 'the newest Nest is installed, unless its `engines` exclude our oldest Node';
+  expect.soft(installed, why).toEqual(await newestVersions(Object.keys(installed)));
+}
+
 beforeAll(async () => void (await packAll()), installMillisMax);
 
 it.for(['npm', 'pnpm'])(
@@ -74,6 +83,9 @@ it.for(['npm', 'pnpm'])(
     const prepare = async (environment: NodeJS.ProcessEnv) => ({
       ...(manager === 'pnpm' ? await withPnpm(environment, dirname(folder)) : environment),
       ATOLL_PACKAGES: packagesFolder,
+      // npm would take old versions from its cache, and pnpm would wait until a release is a day old.
+      npm_config_prefer_offline: 'false',
+      pnpm_config_minimum_release_age: '0',
     });
     const reader = new TutorialReader({
       tutorial: manager === 'pnpm' ? forPnpm(tutorial) : tutorial,
@@ -82,6 +94,8 @@ it.for(['npm', 'pnpm'])(
     });
     onTestFinished(() => reader.interrupt());
 
+    await reader.followUpTo('// tsconfig.json');
+    await expectNewestNest(folder, manager);
     await reader.followUpTo('LiveController');
     await reader.followUpTo('link cut');
     await voteDuringPartition(reader, browser);

@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
-import { once, type EventEmitter } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
@@ -28,12 +28,13 @@ import {
   GrpcStreamMethod,
   MessagePattern,
   RpcException,
+  ServerGrpc,
   Transport,
   type ClientProxy,
 } from '@nestjs/microservices';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { concat, concatMap, defer, EMPTY, firstValueFrom, NEVER, tap, type Observable } from 'rxjs';
+import { concat, concatMap, defer, EMPTY, firstValueFrom, NEVER, Subject, tap, type Observable } from 'rxjs';
 import {
   afterAll,
   beforeAll,
@@ -242,6 +243,17 @@ async function connectTcp(to: INestApplication) {
   };
 }
 
+/** Older versions of Nest stay subscribed to a cancelled unary call, with or without Atoll. */
+async function nestUnsubscribesOnCancel(): Promise<boolean> {
+  const results = new Subject();
+  const call = new EventEmitter();
+  const server = new ServerGrpc({ protoPath, package: 'likes' });
+  await server.createUnaryServiceMethod(() => results)(call, () => undefined);
+  expect(results.observed).toBe(true);
+  call.emit('cancelled');
+  return !results.observed;
+}
+
 describe.each(platforms)('a hybrid application on %s', (platform) => {
   let base: string;
   let tcp: ClientProxy;
@@ -390,7 +402,7 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
   });
 
   it('lets the observable of a cancelled gRPC call complete, or drops it after its first result', async () => {
-    for (const rest of [EMPTY, NEVER]) {
+    for (const rest of (await nestUnsubscribesOnCancel()) ? [EMPTY, NEVER] : [EMPTY]) {
       const events: string[] = [];
       await new Promise<void>((resolve) => {
         const observer = { complete: () => events.push('complete'), finalize: resolve };

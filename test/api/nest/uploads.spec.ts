@@ -102,9 +102,16 @@ const withMultipart = (given?: FastifyMultipartAttachFieldsToBodyOptions) => (ap
 const streamOf = (request: FastifyRequest) => request.raw ?? (request as unknown as IncomingMessage);
 
 /** Nest 11 has no interceptors for uploads on Fastify. */
-const onFastify: [string, 'fastify', Service][] = process.env['ATOLL_NEST_11']
-  ? []
-  : [["Nest's interceptor for Fastify", 'fastify', { interceptor: platformFastify.FileInterceptor('file') }]];
+const onFastify: [string, 'fastify', Service][] =
+  'FileInterceptor' in platformFastify
+    ? [
+        [
+          "Nest's interceptor for Fastify",
+          'fastify',
+          { interceptor: platformFastify.FileInterceptor('file') },
+        ],
+      ]
+    : [];
 
 describe('a multipart upload with a key', () => {
   it.each<[string, (typeof platforms)[number], Service]>([
