@@ -1,20 +1,22 @@
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import type { ClientContext } from './session-context.js';
+import type { Failover } from '../failover.js';
 
 type Types = readonly EntityTypeDescription[];
 
-const described = new WeakMap<ClientContext, { readonly types: Types; readonly untilMillis: number }>();
+interface Client {
+  readonly failover: Failover;
+  readonly refreshMillis: number;
+}
+
+const described = new WeakMap<Client, { readonly types: Types; readonly untilMillis: number }>();
 /** Parallel calls share one request. */
-const requests = new WeakMap<ClientContext, Promise<Types>>();
+const requests = new WeakMap<Client, Promise<Types>>();
 
 /**
  * The schema as a region has described it last. A deploy can change it, so it is read again after
  * `refreshMillis`, or if it does not have what the caller needs.
  */
-export async function describedTypes(
-  client: ClientContext,
-  isEnough: (types: Types) => boolean,
-): Promise<Types> {
+export async function describedTypes(client: Client, isEnough: (types: Types) => boolean): Promise<Types> {
   const known = described.get(client);
   const cached = known && client.failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
   if (isEnough(cached)) return cached;
@@ -23,7 +25,7 @@ export async function describedTypes(
   return request;
 }
 
-async function requestTypes(client: ClientContext): Promise<Types> {
+async function requestTypes(client: Client): Promise<Types> {
   const { failover, refreshMillis } = client;
   const types = await failover.call((region, signal) => region.types({ signal }));
   described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });

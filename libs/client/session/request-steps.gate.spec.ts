@@ -212,8 +212,8 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     ['another value', update({ label: 'busy' }), update({ label: 'idle' })],
     ['another date', update({ label: new Date(1) as never }), update({ label: new Date(2) as never })],
     ['another purpose', update({ label: 'busy' }, 'lock'), update({ ...sale, label: 'idle' }, 'unlock')],
-    ['the removal of its element', update({ tags: { add: 'a' } }), update({ tags: { remove: 'a' } })],
-    ['the removal of its key', hourOf('ada'), update({ hours: { removeKeys: 'ada' } })],
+    ['the removal of its element', update({ tags: { add: ['a'] } }), update({ tags: { remove: ['a'] } })],
+    ['the removal of its key', hourOf('ada'), update({ hours: { removeKeys: ['ada'] } })],
     ['a delete', update(sale), remove],
     ['a create', remove, (items, id) => items.create(id, sale)],
   ])('keeps a later write waiting that would replace its effect: %s', async (_, write, later) => {
@@ -227,8 +227,8 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
 
   it.each<[string, Write, Write]>([
     ['field', update({ label: 'busy' }), update(sale)],
-    ['element', update({ tags: { add: 'a' } }), update({ tags: { remove: 'b' } })],
-    ['key', hourOf('ada'), update({ hours: { removeKeys: 'bob' } })],
+    ['element', update({ tags: { add: ['a'] } }), update({ tags: { remove: ['b'] } })],
+    ['key', hourOf('ada'), update({ hours: { removeKeys: ['bob'] } })],
     ['entity', update({ label: 'busy' }), (items, id) => items.create(`${id}b`, { label: 'idle' })],
     ['time', update({ ...sale, label: serverTime() }), update({ label: serverTime() })],
   ])('is a retry after a write of another %s', async (_, write, between) => {
