@@ -78,6 +78,7 @@ export interface ApiCall extends Pick<CallOptions, 'maxWaitMillis' | 'signal'> {
 
 type UrlValues = Readonly<Record<string, string | number | boolean | undefined>>;
 
+/** The HTTP call for a route of the API. Throws an `AtollError` if an argument cannot be sent. */
 export function buildCall<R extends Route>(
   route: R,
   parts: RequestAt<R>,

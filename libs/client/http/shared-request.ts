@@ -32,6 +32,8 @@ function stringsOf(values: NonNullable<RegionCall['parameters']>['path'] = {}): 
 }
 
 /**
+ * Builds one HTTP request that carries several calls.
+ *
  * @param calls each with the result of `encodeSharedCall`
  * @param receive gets the response of each call when it arrives. It has the headers of the shared response
  */
