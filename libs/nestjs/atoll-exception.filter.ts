@@ -7,7 +7,7 @@ import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/e
 import { AtollError, NoResponse, OutcomeUnknown, RequestRejected, ValueTaken } from '@atoll/client';
 import { emptyMetadata, grpcCallOf } from './grpc-server-call.js';
 
-/** An outage or a caller's bad input can fail every request, so a warning of one kind has this interval. */
+/** An outage or bad input can fail every request. Each kind of warning is logged once in this interval. */
 const warningIntervalMillis = 10_000;
 
 /** Errors that say that this service is not set up correctly. Its own clients can do nothing about them. */

@@ -593,7 +593,7 @@ export const mutants = [
     rule: '§5',
     name: 'a write overtakes an earlier write of its field whose outcome is unknown',
     file: 'libs/client/session/request-steps.ts',
-    find: 'if (error.retryable) this.openWrites.add(failure, sent);',
+    find: 'if (error.retryable) this.failedWrites.add(failure, sent);',
     replace: '',
     spec: 'libs/client/session/request-steps.gate.spec.ts',
     test: 'is not stored after the write in finally',

@@ -55,22 +55,24 @@ export async function batch(
     const { note } = change;
     const step = context.steps.nextWrite(subjectOf(encoded), [encoded], purpose);
     const mutationId = context.mutationId(step.name);
-    return {
+    const entry = {
       change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
       step,
       isBasedOnSyncing: isBasedOnSyncing(change),
       attempts: new WriteAttempts(context.canBeRetried),
     };
+    // A repeat later in the batch must not unblock this change.
+    failIfBlocked(entry);
+    return entry;
   });
-  for (const entry of entries) checkOrder(entry);
-  const requests = entries.some(({ outcome }) => outcome) ? [] : splitIntoRequests(entries);
-  for (const request of requests) {
+  const allowed = entries.filter(({ outcome }) => !outcome);
+  for (const request of splitIntoRequests(allowed)) {
     const parts = splitByOwner(context, request);
     await Promise.all(parts.map((part) => sendChanges(context, part, options)));
     // A change that may still be stored must not be overtaken by a later one of its entity.
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
-  for (const { step, outcome } of entries) if (!outcome?.ok) step.failed(outcome?.error ?? notSent());
+  for (const { step, outcome } of allowed) if (!outcome?.ok) step.failed(outcome?.error ?? notSent());
   return entries.map(({ outcome }, index) => {
     if (outcome?.ok) return outcome;
     const error = outcome ? explainRejection(changes.slice(index, index + 1), outcome.error) : notSent();
@@ -80,12 +82,13 @@ export async function batch(
 }
 
 /** Gives the entry its outcome if it must wait for a failed write of an earlier call. */
-function checkOrder(entry: Entry): void {
+function failIfBlocked(entry: Entry): void {
   try {
     entry.step.checkOrder([entry.change]);
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     entry.outcome = { ok: false, error };
+    entry.step.failed(error);
   }
 }
 

@@ -290,6 +290,50 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     });
   });
 
+  it('does not unblock an earlier change of its batch', async () => {
+    const { id, attempt } = await newRequest();
+    const session = attempt('response');
+    await fails(session.item.update(id, { label: 'busy' }));
+    const outcomes = await session.batch(
+      ['idle', 'busy'].map((label) => ({ type: 'item' as const, id, update: { label } })),
+    );
+    expect(outcomes).toMatchObject([{ error: mustWait }, { ok: true }]);
+    expect((await session.item.read(id)).value?.label).toBe('busy');
+  });
+
+  it('keeps a delete waiting if it creates an empty entity', async () => {
+    const { id, attempt } = await newRequest();
+    const { item } = attempt('request');
+    await fails(item.create(`${id}b`, {}));
+    await expect(item.delete(`${id}b`)).rejects.toMatchObject(mustWait);
+  });
+
+  it('keeps a write waiting if the repeat of a transaction function fails before its changes', async () => {
+    const { id, attempt } = await newRequest();
+    const session = attempt('request');
+    await fails(session.transact('u', 'lock', (tx) => tx.user.update(id, { name: 'busy' })));
+    await fails(session.transact('u', 'lock', () => Promise.reject(openOutcome())));
+    await expect(session.user.update(id, { name: 'idle' })).rejects.toMatchObject(mustWait);
+  });
+
+  it('keeps a write waiting if the last run of session.retry has not reached it', async () => {
+    const { id, attempt, sell } = await newRequest();
+    const session = attempt('none', 'request', 'request');
+    const work = () => sell(session).then(() => session.item.update(id, { label: 'busy' }));
+    await fails(session.retry('work', work, { attempts: 2 }));
+    await expect(session.item.update(id, { label: 'idle' })).rejects.toMatchObject(mustWait);
+  });
+
+  it('ends a loop that retries with new values', async () => {
+    const { id, attempt } = await newRequest();
+    const { item } = attempt('request');
+    for (let label = 0; label <= 100; label += 1) await fails(item.update(id, { label }));
+    await expect(item.update(id, { label: 101 })).rejects.toMatchObject({
+      code: 'invalid_request',
+      message: expect.stringContaining('with the same values'),
+    });
+  });
+
   it('keeps the next round of an earlier conditional loop waiting', async () => {
     const { id, attempt } = await newRequest();
     const stale = await other().item.read(id);

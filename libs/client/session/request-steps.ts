@@ -6,9 +6,9 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
-import { AtollError, mayHaveTakenEffect } from '../errors.js';
+import { AtollError, invalidRequest, mayHaveTakenEffect } from '../errors.js';
 import { digestOf } from '../request-ids.js';
-import { OpenWrites } from './open-writes.js';
+import { FailedWrites } from './failed-writes.js';
 import type { PositionWarnings } from './position-warnings.js';
 
 export interface WriteStep {
@@ -16,7 +16,7 @@ export interface WriteStep {
   /**
    * Call it before the changes are sent.
    *
-   * @throws AtollError `unavailable` if they must wait for an earlier write that has failed: see `OpenWrites`
+   * @throws AtollError `unavailable` if an earlier write of their field has failed: see `FailedWrites`
    */
   checkOrder(changes: readonly TransactionChange[]): void;
   /** Call it with the final error of the write. */
@@ -37,6 +37,7 @@ interface Run {
   readonly request: object;
   readonly prefix: string;
   readonly parent: Run | undefined;
+  readonly step: Step;
   state: 'running' | 'ended' | 'repeated';
 }
 
@@ -49,14 +50,20 @@ interface Step {
   readonly creates?: boolean;
   /** The latest run of the step's own work. */
   lastRun?: Run;
+  /** True if the latest run has failed, so it may not have repeated the writes of earlier runs. */
+  hasFailed?: boolean;
 }
 
 interface Failure {
   readonly step: Step;
   /** The next call with this content takes the step. */
   readonly content?: string | undefined;
-  /** How many writes the session had begun before this one. Its repeat keeps that position. */
-  readonly position?: number;
+  /** How many writes the session had begun before this one. Its repeat keeps that number. */
+  readonly sequence?: number;
+  /** The changes of the write. Those of a transaction function are from its last run that had any. */
+  readonly sent?: readonly TransactionChange[];
+  /** How many later writes were not sent because of this one. */
+  blockedCount?: number;
   /** The next conditional write takes the step, with any values. */
   readonly isRoundOfLoop?: boolean;
   /**
@@ -74,6 +81,9 @@ interface Failure {
  */
 const loopCodes: ReadonlySet<string> = new Set(['precondition_failed', 'mutation_reused', 'not_caught_up']);
 
+/** A loop that retries with new values would never end, so the error then stops being retryable. */
+const blockedWritesMax = 100;
+
 /** The runs around the calling code, innermost first. */
 const runs = new AsyncLocalStorage<readonly Run[]>();
 
@@ -88,7 +98,7 @@ const runs = new AsyncLocalStorage<readonly Run[]>();
 export class RequestSteps {
   private readonly counts = new WeakMap<Run | RequestSteps, Map<string, number>>();
   private readonly failures = new Map<string, Failure[]>();
-  private readonly openWrites = new OpenWrites<Failure>();
+  private readonly failedWrites = new FailedWrites<Failure>();
   private writeCount = 0;
 
   /**
@@ -111,7 +121,8 @@ export class RequestSteps {
     const subject = canonicalText(purpose === undefined ? changed : [...changed, purpose]);
     const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
-    const isEqual = (content: string | undefined) => content !== undefined && content === contentOf(changes);
+    const ownContent = this.failures.get(subject)?.length ? contentOf(changes) : undefined;
+    const isEqual = (content: string | undefined) => content !== undefined && content === ownContent;
     // If an update took the name of a rejected create, that create would seem to succeed in the next attempt.
     const isNextRound = ({ isRoundOfLoop = false, rejectedContent, wasConditional, step }: Failure) =>
       ((canLoop && isRoundOfLoop) || (canLoop === wasConditional && isEqual(rejectedContent))) &&
@@ -120,21 +131,21 @@ export class RequestSteps {
     const repeated = this.takeFailed(subject, ({ content }) => isEqual(content));
     const earlier = repeated ?? this.takeFailed(subject, isNextRound);
     const step = earlier?.step ?? { ...this.newStep(subject), creates };
-    const position = repeated?.position ?? this.writeCount++;
-    let sent = changes;
+    const sequence = repeated?.sequence ?? this.writeCount++;
+    let sent = repeated?.sent ?? changes;
     return {
       name: step.name,
       checkOrder: (toSend) => {
         sent = toSend;
-        this.checkOrder(toSend, position);
+        this.checkOrder(toSend, sequence);
       },
       failed: (error) => {
         forget?.();
         const isRoundOfLoop = canLoop && error instanceof AtollError && loopCodes.has(error.code);
         if (error instanceof AtollError && isTransient(error)) {
-          const failure = { step, position, isRoundOfLoop, content: contentOf(changes) };
+          const failure = { step, sequence, sent, isRoundOfLoop, content: contentOf(changes) };
           this.addFailure(failure);
-          if (error.retryable) this.openWrites.add(failure, sent);
+          if (error.retryable) this.failedWrites.add(failure, sent);
         } else
           this.addFailure({
             step,
@@ -192,13 +203,15 @@ export class RequestSteps {
     const outer = runs.getStore()?.filter(({ state }) => state === 'running') ?? [];
     for (let count = 1; ; count += 1) {
       if (step.lastRun) step.lastRun.state = 'repeated';
-      const run: Run = { request, prefix, parent: this.currentRun, state: 'running' };
+      const run: Run = { request, prefix, parent: this.currentRun, step, state: 'running' };
+      step.hasFailed = false;
       step.lastRun = run;
       try {
         return await runs.run([run, ...outer], runWork, step.name);
       } catch (error) {
         if (hasStored && !mayHaveTakenEffect(error)) throw error;
         if (error instanceof AtollError && error.retryable && (await shouldRepeat?.(count))) continue;
+        step.hasFailed = true;
         this.addFailure({ step, content });
         throw error;
       } finally {
@@ -219,16 +232,21 @@ export class RequestSteps {
     return { name: `${run?.prefix ?? ''}${subject} ${count}`, subject, run };
   }
 
-  private checkOrder(changes: readonly TransactionChange[], position: number): void {
-    // The next run of a repeated work makes its failed writes again, in their order.
+  private checkOrder(changes: readonly TransactionChange[], sequence: number): void {
     const isEarlier = (failure: Failure) =>
-      (failure.position ?? 0) < position && !isRepeated(failure.step.run);
-    const change = changes.find((one) => this.openWrites.conflictWith(one, isEarlier));
-    if (change === undefined) return;
-    const detail =
-      `the write of ${change.type} "${change.id}" was not sent, because an earlier write of this request to ` +
-      'the same field has an unknown outcome. Repeat that write first, or retry the request';
-    throw new AtollError('unavailable', detail, { retryable: true });
+      (failure.sequence ?? 0) < sequence && !isRepeated(failure.step.run);
+    for (const change of changes) {
+      const blocker = this.failedWrites.findBlocker(change, isEarlier);
+      if (blocker === undefined) continue;
+      blocker.blockedCount = (blocker.blockedCount ?? 0) + 1;
+      const cause = `the write of ${change.type} "${change.id}" was not sent, because an earlier write of this request to the same field has failed`;
+      if (blocker.blockedCount > blockedWritesMax)
+        throw invalidRequest(
+          `${cause}. A loop must repeat a failed write with the same values; to write new values, use a transaction function`,
+        );
+      const detail = `${cause}. Repeat the failed writes in their order, or retry the request`;
+      throw new AtollError('unavailable', detail, { retryable: true });
+    }
   }
 
   private addFailure(failure: Failure): void {
@@ -239,7 +257,7 @@ export class RequestSteps {
     const failures = this.failures.get(subject) ?? [];
     const index = failures.findIndex((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
     const [failure] = index < 0 ? [] : failures.splice(index, 1);
-    if (failure) this.openWrites.delete(failure);
+    if (failure) this.failedWrites.delete(failure);
     return failure;
   }
 
@@ -249,8 +267,9 @@ export class RequestSteps {
   }
 }
 
+/** Whether a later run makes the writes of this run again, in their order. */
 function isRepeated(run: Run | undefined): boolean {
-  return run !== undefined && (run.state === 'repeated' || isRepeated(run.parent));
+  return run !== undefined && ((run.state === 'repeated' && !run.step.hasFailed) || isRepeated(run.parent));
 }
 
 /** A session gets `session_lost_writes` only once, so the same write can succeed afterwards. */

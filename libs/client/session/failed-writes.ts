@@ -6,7 +6,7 @@ import { innermostOf } from './operations-of.js';
 /** Two such operations of one field give the same value in either order. */
 const commutativeOperators: ReadonlySet<unknown> = new Set([
   ...['increment', 'spend', 'refund', 'reserve', 'confirm', 'cancel', 'transfer'],
-  ...['raise', 'lower', 'advance'],
+  ...['raise', 'lower', 'advance', 'update'],
 ]);
 
 /** An operation or a delete, without references to objects that the application can change. */
@@ -14,6 +14,7 @@ interface Effect {
   /** The field, its map keys and its set element, each followed by a line break. Empty for a delete. */
   readonly path: string;
   readonly isCommutative: boolean;
+  /** The whole operation. Equal operations give the same value in either order. */
   readonly text: string;
 }
 
@@ -24,7 +25,7 @@ interface Effect {
  * handler sets `status` to 'busy', and in `finally` to 'idle'. The first write is lost on its way. If the
  * second were stored, the retry of the request would store only the first, and leave 'busy'.
  */
-export class OpenWrites<Write> {
+export class FailedWrites<Write> {
   private readonly byEntity = new Map<string, Map<Write, readonly Effect[]>>();
   private readonly entitiesOf = new Map<Write, readonly string[]>();
 
@@ -43,15 +44,15 @@ export class OpenWrites<Write> {
     this.entitiesOf.delete(write);
   }
 
-  /** Whether the value of the entity depends on the order of `change` and of an open write that `applies`. */
-  conflictWith(change: TransactionChange, applies: (write: Write) => boolean): boolean {
+  /** Finds an earlier write whose order with `change` decides the value of the entity. */
+  findBlocker(change: TransactionChange, isEarlier: (write: Write) => boolean): Write | undefined {
     const writes = this.byEntity.get(entityOf(change));
-    if (writes === undefined) return false;
+    if (writes === undefined) return undefined;
     const effects = effectsOf(change);
     for (const [write, others] of writes)
-      if (applies(write) && effects.some((effect) => others.some((other) => dependOnOrder(effect, other))))
-        return true;
-    return false;
+      if (isEarlier(write) && effects.some((effect) => others.some((other) => dependOnOrder(effect, other))))
+        return write;
+    return undefined;
   }
 }
 
@@ -59,8 +60,10 @@ function entityOf({ type, id }: TransactionChange): string {
   return `${type}/${id}`;
 }
 
-function effectsOf({ kind, operations = [] }: TransactionChange): readonly Effect[] {
+function effectsOf({ kind, operations = [], ifNoneMatch }: TransactionChange): readonly Effect[] {
   if (kind === 'delete') return [{ path: '', isCommutative: false, text: kind }];
+  // Only a delete has a path that overlaps with this one.
+  if (ifNoneMatch && operations.length === 0) return [{ path: '\n', isCommutative: false, text: 'create' }];
   return operations.map((operation) => {
     const { inner, keys } = innermostOf(operation);
     const parts = [operation.field, ...keys, inner['key'], inner['element']];
