@@ -112,7 +112,7 @@ it('names the dead region and the cut link, with numbers of the others', async (
   await page.goto(`${server.url}/regions`);
   await page.getByText('ap does not respond').waitFor();
   await page.getByText('us has no contact with eu').waitFor();
-  await expect.poll(() => page.locator('td', { hasText: /^ready$/ }).count()).toBe(2);
+  await expect.poll(() => page.locator('td', { hasText: /^ready, no majority$/ }).count()).toBe(2);
   expect(await violations(page)).toEqual([]);
   expect(pageErrors()).toEqual([]);
 });
