@@ -583,19 +583,19 @@ export const mutants = [
   {
     rule: '§5',
     name: 'a write takes the step of a failed write that a later run of its work has completed',
-    file: 'libs/client/session/request-steps.ts',
+    file: 'libs/client/session/steps/request-steps.ts',
     find: "if (step.lastRun) step.lastRun.state = 'repeated';",
     replace: '',
-    spec: 'libs/client/session/request-steps.gate.spec.ts',
+    spec: 'libs/client/session/steps/request-steps.gate.spec.ts',
     test: 'has the same writes, ids and keys',
   },
   {
     rule: '§5',
     name: 'a write overtakes an earlier write of its field whose outcome is unknown',
-    file: 'libs/client/session/request-steps.ts',
+    file: 'libs/client/session/steps/request-steps.ts',
     find: 'if (error.retryable) this.failedWrites.add(failure, sent);',
     replace: '',
-    spec: 'libs/client/session/request-steps.gate.spec.ts',
+    spec: 'libs/client/session/steps/request-steps.gate.spec.ts',
     test: 'is not stored after the write in finally',
   },
   {

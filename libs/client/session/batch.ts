@@ -18,7 +18,7 @@ import {
   type WaitOptions,
   type Written,
 } from './changes.js';
-import type { WriteStep } from './request-steps.js';
+import type { WriteStep } from './steps/request-steps.js';
 import { WriteAttempts, type SessionContext } from './session-context.js';
 import { noteReadableType } from './token-join.js';
 import { traceFailure } from '../tracing.js';

@@ -3,10 +3,10 @@
  * 401 of a retry says nothing about the first attempt. So each failure has an unknown outcome, unless the
  * caller has listed its status as a rejection.
  */
-import { inspect } from 'node:util';
 import { OutcomeUnknown } from '../errors.js';
 import type { CallHeaders } from './session-context.js';
 import { sessionContextOf, type Session } from './session.js';
+import { comparableText } from './steps/comparable-text.js';
 
 /** A session of any schema. */
 export type CallingSession = Pick<Session<unknown>, 'headersFor' | 'addToken'>;
@@ -121,10 +121,7 @@ export async function callService<T extends ServiceResponse>(
 ): Promise<T> {
   const context = sessionContextOf(session);
   const { steps, canBeRetried } = context;
-  // `JSON.stringify` would throw for a bigint, and would omit the fields of `FormData`.
-  const text = canBeRetried
-    ? inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null })
-    : '';
+  const text = canBeRetried ? comparableText(content) : '';
   const call = async (): Promise<T> => {
     const headers = session.headersFor(purpose);
     try {

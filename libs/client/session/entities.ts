@@ -69,7 +69,7 @@ import {
 } from './reads.js';
 import { rejectUndefined } from './query/reject-undefined.js';
 import { relist } from '../feeds/relist.js';
-import type { WriteStep } from './request-steps.js';
+import type { WriteStep } from './steps/request-steps.js';
 import type { FieldList, QueryArguments, Select, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
 import { regionOfReservation } from './stock/with-reservation.js';

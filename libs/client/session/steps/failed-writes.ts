@@ -1,7 +1,7 @@
-import { inspect } from 'node:util';
 import type { TransactionChange } from '@atoll/api/types.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { innermostOf } from './operations-of.js';
+import { innermostOf } from '../operations-of.js';
+import { comparableText } from './comparable-text.js';
 
 /** Two such operations of one field give the same value in either order. */
 const commutativeOperators: ReadonlySet<unknown> = new Set([
@@ -68,16 +68,11 @@ function effectsOf({ kind, operations = [], ifNoneMatch }: TransactionChange): r
     const { inner, keys } = innermostOf(operation);
     const parts = [operation.field, ...keys, inner['key'], inner['element']];
     return {
-      path: parts.map((part) => (part === undefined ? '' : `${textOf(part)}\n`)).join(''),
+      path: parts.map((part) => (part === undefined ? '' : `${comparableText(part)}\n`)).join(''),
       isCommutative: commutativeOperators.has(inner['op']),
-      text: textOf(operation),
+      text: comparableText(operation),
     };
   });
-}
-
-/** `JSON.stringify` would throw for a bigint or a circular value. */
-function textOf(value: unknown): string {
-  return inspect(value, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null });
 }
 
 function dependOnOrder(a: Effect, b: Effect): boolean {

@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionChange } from '@atoll/api/types.js';
-import { digestOf } from '../request-ids.js';
-import { warnOncePerCallSite } from '../warn-once.js';
-import { innermostOf } from './operations-of.js';
+import { digestOf } from '../../request-ids.js';
+import { warnOncePerCallSite } from '../../warn-once.js';
+import { innermostOf } from '../operations-of.js';
 
 /** One execution of the work of `retry`, `take` and similar calls. */
 interface Run {

@@ -6,8 +6,8 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
-import { AtollError, invalidRequest, mayHaveTakenEffect } from '../errors.js';
-import { digestOf } from '../request-ids.js';
+import { AtollError, invalidRequest, mayHaveTakenEffect } from '../../errors.js';
+import { digestOf } from '../../request-ids.js';
 import { FailedWrites } from './failed-writes.js';
 import type { PositionWarnings } from './position-warnings.js';
 
