@@ -1,9 +1,10 @@
 import { createHmac } from 'node:crypto';
-import type { EntityTypeDescription, JsonObject } from '@atoll/api/types.js';
+import type { JsonObject } from '@atoll/api/types.js';
 import { toIsoTime } from '@atoll/core/encoding/instants.js';
 import { partitionKey, type PartitionRule } from '@atoll/core/events/sharding.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
+import type { Failover } from '../failover.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
 import { checkedOptions } from './check-arguments.js';
 import {
@@ -18,7 +19,6 @@ import {
   type Purpose,
   type WaitOptions,
 } from './changes.js';
-import { describedTypes } from './described-types.js';
 import { Entities, type EntityApi } from './entities.js';
 import { readOptionNames, type Read, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
@@ -94,6 +94,12 @@ export class ValueTaken extends AtollError {
 }
 
 const secretLengthMin = 32;
+
+/**
+ * The `partitionBy` of each type, by client. It never changes. With `describedTypes`, a write would wait for
+ * each refresh of the schema, and could fail with it.
+ */
+const partitionRules = new WeakMap<Failover, Map<string, PartitionRule>>();
 
 type OwnerChange = AnyChange & UniqueWriteOptions<EntitySchema>;
 
@@ -175,10 +181,14 @@ export class UniqueValues {
   }
 
   private async readPartitionRule(): Promise<PartitionRule> {
+    const { failover } = this.context;
     const { type } = this.options;
-    const ruleIn = (types: readonly EntityTypeDescription[]) =>
-      types.find(({ name }) => name === type)?.partitionBy;
-    const rule = ruleIn(await describedTypes(this.context.client, (known) => Boolean(ruleIn(known))));
+    const rules = partitionRules.get(failover) ?? new Map<string, PartitionRule>();
+    partitionRules.set(failover, rules);
+    if (!rules.has(type))
+      for (const { name, partitionBy } of await failover.call((region, signal) => region.types({ signal })))
+        if (partitionBy) rules.set(name, partitionBy);
+    const rule = rules.get(type);
     if (rule) return rule;
     const detail = `unique values need a strong type with partitionBy, which this client may read; ${type} is none`;
     throw new AtollError('cross_partition', detail, { retryable: false });

@@ -24,7 +24,9 @@ it('keeps the value of the last write of a retried handler whose first write fou
   await harness.restart('us');
   await sessionWithin(60_000).payment.read('1', { consistency: 'strong' });
   // The write in `finally`. If it were stored, the retry would store only 'busy'.
-  await first.payment.update('1', { state: 'idle' }).catch(() => undefined);
+  await expect(first.payment.update('1', { state: 'idle' })).rejects.toThrow(
+    /an earlier write of this request/,
+  );
 
   const retry = sessionWithin(60_000);
   for (const state of ['busy', 'idle']) await retry.payment.update('1', { state });

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 
 /**
- * A text that is the same for equal values, for comparisons within one process. `JSON.stringify` would throw
+ * Returns the same string for equal values, for comparisons within one process. `JSON.stringify` would throw
  * for a bigint or a circular value, and would omit the fields of `FormData`.
  */
 export function comparableText(value: unknown): string {
