@@ -7,7 +7,12 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import type { WatchedWrite, WriteChoice, WriteControls } from '@atoll/devstack/regions/region-controls.js';
+import type {
+  LaterWrites,
+  WatchedWrite,
+  WriteChoice,
+  WriteControls,
+} from '@atoll/devstack/regions/region-controls.js';
 import { findDifferences } from './find-differences.js';
 
 /** The options of `checkRetries`. */
@@ -76,9 +81,16 @@ export async function checkRetries(regions: CheckedRegions, given: RetryCheck): 
   // Random ids of the set-up also change the mutation ids. So the retries must show whether the key is used.
   const isKeyUsed = writes.some(hasSameId);
   if (!isKeyUsed && writes.every(hasIdOfClient)) throw keyNotUsed(writes);
+  const expectOneRun = async ({ outcome }: Run, fault: string): Promise<void> => {
+    if (compare(samples, outcome).length === 0) return;
+    // Two runs can have the same time by chance, for example in whole seconds.
+    samples.push((await runs.undisturbed()).outcome);
+    const differences = compare(samples, outcome);
+    if (differences.length > 0) throw new RetryCheckFailed(describeFailure(fault, differences));
+  };
   for (const [index, write] of writes.entries()) {
-    const run = await runs.retried(hasSameId(write) ? (write.mutationId as string) : write.position);
-    const { outcome } = run;
+    const toLose = hasSameId(write) ? (write.mutationId as string) : write.position;
+    const run = await runs.retried(toLose, 'fail');
     const lost = run.writes.find((one) => one.outcome === 'lost');
     const name = `write ${index + 1} of ${writes.length} (${nameOf(lost ?? write)})`;
     if (!lost)
@@ -86,11 +98,13 @@ export async function checkRetries(regions: CheckedRegions, given: RetryCheck): 
         `the request did not make ${name} again. Let \`setUp\` reset all state that it uses.`,
       );
     if (!isKeyUsed && isSentWithNewId(lost, run.writesOfRetry)) throw keyNotUsed([lost]);
-    if (compare(samples, outcome).length === 0) continue;
-    // Two runs can have the same time by chance, for example in whole seconds.
-    samples.push((await runs.undisturbed()).outcome);
-    const differences = compare(samples, outcome);
-    if (differences.length > 0) throw new RetryCheckFailed(describeFailure(name, differences));
+    await expectOneRun(run, `The response to ${name} was lost`);
+    // A write after the lost one, for example in `finally`, can also succeed.
+    if (run.writes.some(({ outcome }) => outcome === 'blocked'))
+      await expectOneRun(
+        await runs.retried(toLose, 'succeed'),
+        `The response to ${name} was lost, the later writes of that attempt were stored`,
+      );
   }
   return writes.map(nameOf);
 }
@@ -132,12 +146,13 @@ class Runs {
     return { writes, writesOfRetry: [], outcome: await this.observe(result, writes) };
   }
 
-  async retried(toLose: WriteChoice): Promise<Run> {
+  async retried(toLose: WriteChoice, later: LaterWrites): Promise<Run> {
     await this.prepare();
-    const { writes } = await this.attempt(toLose);
+    const { writes } = await this.attempt(toLose, later);
     const retry = await this.attempt();
     const result = 'error' in retry ? undefined : retry.result;
-    const outcome = await this.observe(result, [...writes, ...retry.writes]);
+    const executed = writes.filter(({ outcome }) => outcome !== 'blocked');
+    const outcome = await this.observe(result, [...executed, ...retry.writes]);
     const error = 'error' in retry ? messageOf(retry.error) : undefined;
     return { writes, writesOfRetry: retry.writes, outcome: { ...outcome, error } };
   }
@@ -148,9 +163,9 @@ class Runs {
     await this.regions.converged();
   }
 
-  private async attempt(toLose?: WriteChoice): Promise<Attempt> {
+  private async attempt(toLose?: WriteChoice, later?: LaterWrites): Promise<Attempt> {
     const { regions, check, key } = this;
-    await regions.writes.watchWrites(toLose);
+    await regions.writes.watchWrites(toLose, later);
     const ended = await (async () => ({ result: await jsonOfResult(await check.request(key)) }))().catch(
       (error: unknown) => ({ error }),
     );
@@ -250,10 +265,10 @@ function nameOf({ changes }: WatchedWrite): string {
   return names.join(', ') || 'a transaction without changes';
 }
 
-function describeFailure(write: string, differences: readonly string[]): string {
+function describeFailure(fault: string, differences: readonly string[]): string {
   const more = differences.length - differencesShownMax;
   return [
-    `the request is not safe to repeat. The response to ${write} was lost, and the retry did not end like a single run:`,
+    `the request is not safe to repeat. ${fault}, and the retry did not end like a single run:`,
     ...differences.slice(0, differencesShownMax).map((line) => `  ${line}`),
     ...(more > 0 ? [`  and ${more} more`] : []),
     'See "Handlers that are safe to repeat" in docs/guides/writing.md.',

@@ -118,9 +118,9 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
   reset(): Promise<void>;
   /**
    * Checks that a request is safe to repeat. It runs the request twice without a fault. Then, for each write,
-   * it stores that write without a response, fails all later ones, and retries the request. The retry must
-   * end with the same entities, named events and result. What differs between the runs without a fault is
-   * ignored, and so is `replayed`.
+   * it stores that write without a response, fails all later ones, and retries the request. If there were
+   * later writes, one more run lets them succeed. The retry must end with the same entities, named events and
+   * result. What differs between the runs without a fault is ignored, and so is `replayed`.
    *
    * Each run begins with `reset()`. Each failed attempt takes the `timeoutMillis` of your client, so set it
    * to about 200. Needs regions in memory.

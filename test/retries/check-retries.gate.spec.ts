@@ -78,6 +78,31 @@ describe('a payment after a check of the balance', () => {
   });
 });
 
+describe('a write after a failure', () => {
+  const fault =
+    'write 1 of 3 (update credits of wallet/ada) was lost, the later writes of that attempt were stored';
+
+  it('is found to delete an entity before the retry writes it', async () => {
+    const handle: Work = async ({ meeting, wallet }) => {
+      try {
+        await wallet.update('ada', credit);
+        await meeting.update('a', { owner: 'ada' });
+      } finally {
+        await meeting.delete('a');
+      }
+    };
+    const failure = await failureOf(check(handle, ({ meeting }) => meeting.create('a', { owner: 'bob' })));
+    expect(failure).toContain(fault);
+    expect(failure).toContain('entities.meeting.a');
+  });
+
+  it('passes if its order does not matter', async () => {
+    const handle: Work = ({ wallet }) =>
+      wallet.update('ada', credit).finally(() => wallet.update('bob', credit));
+    expect(await check(handle)).toHaveLength(2);
+  });
+});
+
 describe('a booking after a check of the room', () => {
   it('is found to respond with 409 after it has booked', async () => {
     const book: Work = async (session) => {

@@ -78,7 +78,7 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
     restartWith: (schemaPath) => memory.restartWith(schemaPath),
     findUnreadable: (schemaPath) => memory.findUnreadable(schemaPath),
     published: async (region, type) => memory.published(region, type),
-    watchWrites: async (toLose) => writes.start(toLose),
+    watchWrites: async (toLose, later) => writes.start(toLose, later),
     stopWatching: async () => writes.stop(),
   };
   await Promise.all([serveControls(stack), serveRegionControls(stack, controls)]);

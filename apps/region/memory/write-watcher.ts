@@ -1,10 +1,11 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import type { WatchedWrite, WriteChoice } from '@atoll/devstack/regions/region-controls.js';
+import type { LaterWrites, WatchedWrite, WriteChoice } from '@atoll/devstack/regions/region-controls.js';
 import type { Command, WriteOutcome } from '@atoll/engine/ports/commands.js';
 
 /** The writes of one attempt of a request. */
 interface Watch {
   readonly toLose: WriteChoice | undefined;
+  readonly later: LaterWrites;
   /** In the order of their first arrival. A command without a mutation id is its own key. */
   readonly writes: Map<string | Command, WatchedWrite>;
   /** Settles when the chosen write has been accepted or rejected. */
@@ -22,8 +23,8 @@ interface Watch {
 export class WriteWatcher {
   private watch: Watch | undefined;
 
-  start(toLose?: WriteChoice): void {
-    this.watch = { toLose, writes: new Map(), isLost: false };
+  start(toLose?: WriteChoice, later: LaterWrites = 'fail'): void {
+    this.watch = { toLose, later, writes: new Map(), isLost: false };
   }
 
   stop(): readonly WatchedWrite[] {
@@ -45,10 +46,14 @@ async function handleWatched(
   // A region can reject the chosen write, for example for missing units. The attempt then continues, until
   // another accepts it.
   while (watch.chosen) await watch.chosen;
-  if (watch.isLost) throw noResponse();
   const { writes, toLose } = watch;
   const key = command.mutationId ?? command;
   const write = writes.get(key) ?? describe(command, writes.size);
+  if (write.outcome === 'lost') throw noResponse();
+  if (watch.isLost && watch.later === 'fail') {
+    if (!writes.has(key)) writes.set(key, { ...write, outcome: 'blocked' });
+    throw noResponse();
+  }
   writes.set(key, write);
   const isChosen = toLose === write.mutationId || toLose === write.position;
   const accepted = execute().then((outcome) => {

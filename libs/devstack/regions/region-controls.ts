@@ -29,20 +29,23 @@ export interface WatchedWrite {
     readonly kind: string;
     readonly fields: readonly string[];
   }[];
-  /** `lost`: it was accepted, and its client got an error. */
-  readonly outcome: 'accepted' | 'rejected' | 'lost';
+  /** `lost`: it was accepted, and its client got an error. `blocked`: it failed after the lost one. */
+  readonly outcome: 'accepted' | 'rejected' | 'lost' | 'blocked';
 }
 
 /** The `mutationId` or the `position` of a write. */
 export type WriteChoice = string | number;
 
+/** What happens to the writes after the lost one. */
+export type LaterWrites = 'fail' | 'succeed';
+
 /** The faults with which the test kit checks retries. */
 export interface WriteControls {
   /**
-   * Begins a list of the writes of clients. The write `toLose` is stored without a response, and all later
-   * ones fail.
+   * Begins a list of the writes of clients. The write `toLose` is stored without a response. By default,
+   * all later ones fail.
    */
-  watchWrites(toLose?: WriteChoice): Promise<void>;
+  watchWrites(toLose?: WriteChoice, later?: LaterWrites): Promise<void>;
   /** Ends that fault, and returns the list. */
   stopWatching(): Promise<readonly WatchedWrite[]>;
 }
@@ -96,8 +99,8 @@ export function attachMemoryRegions(stack: RunningStack): MemoryControls {
     restartWith: async (schemaPath) => void (await request('restartWith', schemaPath)),
     findUnreadable: async (schemaPath) => (await request('findUnreadable', schemaPath)) as string[],
     published: async (region, type) => (await request('published', region, type)) as unknown[],
-    watchWrites: async (toLose) =>
-      void (await request('watchWrites', ...(toLose === undefined ? [] : [toLose]))),
+    watchWrites: async (toLose, later = 'fail') =>
+      void (await request('watchWrites', ...(toLose === undefined ? [] : [toLose, later]))),
     stopWatching: async () => (await request('stopWatching')) as WatchedWrite[],
   };
 }
