@@ -241,8 +241,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 422,
     grpcStatus: 'ALREADY_EXISTS',
     title: 'The mutation id was used for another command',
-    meaning: 'A write with this mutation id (`Idempotency-Key`) and different content is already stored.',
-    whatToDo: 'Use a new mutation id for each write, and the same one only for its retries.',
+    meaning:
+      'A write with this mutation id (`Idempotency-Key`) and different content is already stored. The client also reports it for a delete that an earlier attempt of the request has stored, if the retry has written that entity again.',
+    whatToDo:
+      'Use a new mutation id for each write, and the same one only for its retries. Repeat such a delete in a new request.',
   },
   mutation_expired: {
     httpStatus: 410,

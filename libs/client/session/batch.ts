@@ -72,6 +72,7 @@ export async function batch(
     // A change that may still be stored must not be overtaken by a later one of its entity.
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
+  for (const entry of allowed) failIfStoredTooEarly(entry);
   for (const { step, outcome } of allowed) if (!outcome?.ok) step.failed(outcome?.error ?? notSent());
   return entries.map(({ outcome }, index) => {
     if (outcome?.ok) return outcome;
@@ -89,6 +90,15 @@ function failIfBlocked(entry: Entry): void {
     if (!(error instanceof AtollError)) throw error;
     entry.outcome = { ok: false, error };
     entry.step.failed(error);
+  }
+}
+
+function failIfStoredTooEarly(entry: Entry): void {
+  try {
+    if (entry.outcome?.ok) entry.step.checkStored(entry.change, entry.outcome.written);
+  } catch (error) {
+    if (!(error instanceof AtollError)) throw error;
+    entry.outcome = { ok: false, error };
   }
 }
 

@@ -353,7 +353,9 @@ export async function transact(
     const result = await context.write(encoded, options, (region, call) =>
       region.transact(encoded, { ...call, mutationId, note }),
     );
-    return result.changes.map((change) => writtenOf({ ...result, ...change }));
+    const written = result.changes.map((change) => writtenOf({ ...result, ...change }));
+    for (const [index, one] of written.entries()) step.checkStored(encoded[index] as EncodedChange, one);
+    return written;
   } catch (error) {
     step.failed(error);
     throw explainRejection(changes, error);

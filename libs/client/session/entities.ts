@@ -637,6 +637,7 @@ export class Entities<E> implements EntityApi<E> {
           return region.change({ type, id }, { ...body, note, returning }, options);
         },
       );
+      step?.checkStored(encoded, result);
       const { entity, syncing } = result;
       if (entity) context.seenOf(type).noteRead(entity, Array.isArray(returning) ? returning : undefined);
       else context.seenOf(type).noteWrite({ id, version: result.version });

@@ -290,6 +290,83 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     });
   });
 
+  describe.each<
+    [string, (session: Shop, change: { id: string; update?: typeof sale; delete?: true }) => Promise<unknown>]
+  >([
+    ['single writes', ({ item }, { id, update }) => (update ? item.update(id, update) : item.delete(id))],
+    [
+      'a batch',
+      async (session, change) => {
+        const [outcome] = await session.batch([{ type: 'item', ...change } as never]);
+        if (!outcome?.ok) throw outcome?.error;
+      },
+    ],
+  ])('before an update, and a delete in finally, as %s', (_, write) => {
+    const handle = async (session: Shop, id: string) => {
+      try {
+        await session.item.update(`${id}b`, sale);
+        await write(session, { id, update: sale });
+      } finally {
+        await session.item.update(id, { label: 'closed' });
+        await write(session, { id, delete: true });
+      }
+    };
+
+    it('fails the delete of each retry, because the entity exists again', async () => {
+      const { id, attempt } = await newRequest();
+      await fails(handle(attempt('request'), id));
+      for (const retry of [attempt(), attempt()])
+        await expect(handle(retry, id)).rejects.toMatchObject({
+          code: 'mutation_reused',
+          retryable: false,
+          message: expect.stringContaining('still exists'),
+        });
+      expect((await other().item.read(id)).value?.sold).toBe(1);
+    });
+
+    it('accepts the delete of a retry if the first attempt has stored the update', async () => {
+      const { id, attempt } = await newRequest();
+      await fails(handle(attempt('none', 'none', 'none', 'response'), id));
+      await handle(attempt(), id);
+      expect((await other().item.read(id)).value).toBeNull();
+    });
+  });
+
+  it('fails a delete that is stored before the update of a retry, in transactions', async () => {
+    const { id, attempt } = await newRequest();
+    const handle = (session: Shop) =>
+      session.item
+        .update(id, sale)
+        .then(() => session.transact([{ type: 'user', id, update: { email: id } }]))
+        .finally(() => session.transact([{ type: 'user', id, delete: true }]));
+    await other().user.create(id, { email: id });
+    await fails(handle(attempt('request')));
+    await expect(handle(attempt())).rejects.toThrow('still exists');
+  });
+
+  it('accepts an early delete if the update of the retry does not create the entity', async () => {
+    const { id, attempt } = await newRequest();
+    const handle = ({ item }: Shop) =>
+      item
+        .update(`${id}b`, sale)
+        .then(() => item.update(id, { tags: { remove: ['a'] } }))
+        .finally(() => item.delete(id));
+    await fails(handle(attempt('request')));
+    await handle(attempt());
+    expect((await other().item.read(id)).value).toBeNull();
+  });
+
+  it('accepts a delete that session.retry repeats after its entity was created again', async () => {
+    const { id, attempt, state } = await newRequest();
+    const session = attempt('none', 'none', 'request');
+    await session.retry('replace', async () => {
+      await session.item.delete(id);
+      await session.item.update(id, sale);
+      await session.item.update(`${id}b`, sale);
+    });
+    expect((await state()).sold).toBe(1);
+  });
+
   it('does not unblock an earlier change of its batch', async () => {
     const { id, attempt } = await newRequest();
     const session = attempt('response');

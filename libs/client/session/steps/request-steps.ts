@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionChange } from '@atoll/api/types.js';
+import { parseDot } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
@@ -19,6 +20,13 @@ export interface WriteStep {
    * @throws AtollError `unavailable` if an earlier write of their field has failed: see `FailedWrites`
    */
   checkOrder(changes: readonly TransactionChange[]): void;
+  /**
+   * Call it with the result of each change.
+   *
+   * @throws AtollError `mutation_reused` if an earlier attempt has stored this delete too early: see
+   *   `RequestSteps.checkStored`
+   */
+  checkStored(change: TransactionChange, result: { readonly dot: string; readonly changed: boolean }): void;
   /** Call it with the final error of the write. */
   failed(error: unknown): void;
 }
@@ -75,6 +83,14 @@ interface Failure {
   readonly wasConditional?: boolean;
 }
 
+/** The write of a session that a region has stored last, of those that create or update an entity. */
+interface StoredUpdate {
+  readonly dot: string;
+  readonly run: Run | undefined;
+  /** How many writes the session had begun when this one succeeded. */
+  readonly writeCount: number;
+}
+
 /**
  * After these errors, a handler reads again and retries. How often it does so differs between the attempts of
  * a request.
@@ -99,6 +115,7 @@ export class RequestSteps {
   private readonly counts = new WeakMap<Run | RequestSteps, Map<string, number>>();
   private readonly failures = new Map<string, Failure[]>();
   private readonly failedWrites = new FailedWrites<Failure>();
+  private readonly storedUpdates = new Map<string, StoredUpdate>();
   private writeCount = 0;
 
   /**
@@ -117,7 +134,13 @@ export class RequestSteps {
 
   nextWrite(changed: readonly Json[], changes: readonly TransactionChange[], purpose?: string): WriteStep {
     const forget = this.warnings?.checkWrite(changes, purpose);
-    if (!this.hasKey) return { name: '', checkOrder: () => undefined, failed: () => forget?.() };
+    if (!this.hasKey)
+      return {
+        name: '',
+        checkOrder: () => undefined,
+        checkStored: () => undefined,
+        failed: () => forget?.(),
+      };
     const subject = canonicalText(purpose === undefined ? changed : [...changed, purpose]);
     const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
@@ -138,6 +161,10 @@ export class RequestSteps {
       checkOrder: (toSend) => {
         sent = toSend;
         this.checkOrder(toSend, sequence);
+      },
+      checkStored: (change, { dot, changed: hasEffect }) => {
+        // An update without an effect has not created its entity.
+        if (hasEffect || change.kind === 'delete') this.checkStored(change, dot, step.run, sequence);
       },
       failed: (error) => {
         forget?.();
@@ -165,8 +192,7 @@ export class RequestSteps {
     const forget = this.warnings?.checkCall('transact', partitionKey, purpose);
     const step = this.nextWrite(['transaction function', partitionKey], [], purpose);
     return {
-      name: step.name,
-      checkOrder: (changes) => step.checkOrder(changes),
+      ...step,
       failed: (error) => {
         forget?.();
         step.failed(error);
@@ -249,6 +275,33 @@ export class RequestSteps {
     }
   }
 
+  /**
+   * Example: a handler updates an entity, and deletes it in `finally`. Its first attempt fails before the
+   * update, and stores the delete. The retry stores the update, which creates the entity again. Its delete is
+   * a duplicate and has no effect, so it must not succeed.
+   */
+  private checkStored(
+    { type, id, kind }: TransactionChange,
+    dot: string,
+    run: Run | undefined,
+    sequence: number,
+  ): void {
+    const entity = `${type}/${id}`;
+    const update = this.storedUpdates.get(entity);
+    const isReversed =
+      update !== undefined &&
+      update.writeCount <= sequence &&
+      !isRepeated(update.run) &&
+      isKnownAsEarlier(dot, update.dot);
+    if (!isReversed) {
+      if (kind === 'delete') this.storedUpdates.delete(entity);
+      else this.storedUpdates.set(entity, { dot, run, writeCount: this.writeCount });
+    }
+    if (!isReversed || kind !== 'delete') return;
+    const detail = `an earlier attempt of this request has deleted ${type} "${id}", and a later attempt has written it again. So it still exists; delete it in a new request. One cause is a delete in catch or finally after a retryable error`;
+    throw new AtollError('mutation_reused', detail, { retryable: false });
+  }
+
   private addFailure(failure: Failure): void {
     getOrPut(this.failures, failure.step.subject, () => []).push(failure);
   }
@@ -270,6 +323,12 @@ export class RequestSteps {
 /** Whether a later run makes the writes of this run again, in their order. */
 function isRepeated(run: Run | undefined): boolean {
   return run !== undefined && ((run.state === 'repeated' && !run.step.hasFailed) || isRepeated(run.parent));
+}
+
+/** Dots show the order of two events only if the same region has stored both. */
+function isKnownAsEarlier(dot: string, other: string): boolean {
+  const [a, b] = [parseDot(dot)?.dot, parseDot(other)?.dot];
+  return a !== undefined && a.actor === b?.actor && a.seq < b.seq;
 }
 
 /** A session gets `session_lost_writes` only once, so the same write can succeed afterwards. */
