@@ -12,6 +12,9 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { parseDocument } from 'yaml';
 import { root, withSlashes } from '../scripts/node.mjs';
 
+/** @typedef {{ name: string, copy: string }} CopiedPackage */
+/** @typedef {{ folder: string, settings: import('yaml').Document }} Workspace */
+
 const packed = resolve(root, process.env.ATOLL_PACKAGES ?? 'dist/packages');
 const tarballName = /^atoll-(\w+)-.*\.tgz$/;
 const workspaceName = 'pnpm-workspace.yaml';
@@ -19,22 +22,38 @@ const workspaceName = 'pnpm-workspace.yaml';
 /** The other packages are only for development. */
 const neededByServices = /^@atoll\/(nestjs|client|schema|api|core)$/;
 
+/**
+ * @param {string} message
+ * @returns {never}
+ */
 function fail(message) {
   process.stderr.write(`error: ${message}\n`);
   process.exit(2);
 }
 
+/** @param {string} path */
 const readText = (path) => (existsSync(path) ? readFileSync(path, 'utf8').replace(/^\uFEFF/, '') : '');
+/** @param {string} folder */
 const readManifest = (folder) => JSON.parse(readText(join(folder, 'package.json')) || '{}');
+/** @param {string} folder */
 const tarballsIn = (folder) =>
   (existsSync(folder) ? readdirSync(folder) : []).filter((file) => tarballName.test(file));
+/** @type {(folder: string, tarball: string) => string} */
 const specifier = (folder, tarball) => `file:${withSlashes(relative(folder, tarball))}`;
 
+/**
+ * @param {string} folder
+ * @returns {string | undefined}
+ */
 function findWorkspace(folder) {
   if (existsSync(join(folder, workspaceName))) return folder;
   return dirname(folder) === folder ? undefined : findWorkspace(dirname(folder));
 }
 
+/**
+ * @param {string} folder
+ * @returns {Workspace}
+ */
 function readWorkspace(folder) {
   const path = join(folder, workspaceName);
   const { pnpm, resolutions } = readManifest(folder);
@@ -43,19 +62,23 @@ function readWorkspace(folder) {
       `pnpm takes overrides from one file only. Move "pnpm.overrides" and "resolutions" from package.json to "overrides" in ${path}`,
     );
   const settings = parseDocument(readText(path));
-  if (settings.errors.length > 0) fail(`${path}: ${settings.errors[0].message}`);
+  const [error] = settings.errors;
+  if (error !== undefined) fail(`${path}: ${error.message}`);
   return { folder, settings };
 }
 
 /**
  * Returns the name and the copy of each package. A copy is named after its content, because its version does
  * not change.
+ *
+ * @param {string} vendor
+ * @returns {CopiedPackage[]}
  */
 function copyPackages(vendor) {
-  const contents = tarballsIn(packed).map((file) => [file, readFileSync(join(packed, file))]);
+  const contents = tarballsIn(packed).map((file) => ({ file, content: readFileSync(join(packed, file)) }));
   mkdirSync(vendor, { recursive: true });
   for (const file of tarballsIn(vendor)) rmSync(join(vendor, file));
-  return contents.map(([file, content]) => {
+  return contents.map(({ file, content }) => {
     const hash = createHash('sha256').update(content).digest('hex');
     const copy = join(vendor, file.replace(/\.tgz$/, `-${hash.slice(0, 8)}.tgz`));
     writeFileSync(copy, content);
@@ -63,6 +86,10 @@ function copyPackages(vendor) {
   });
 }
 
+/**
+ * @param {string} project
+ * @param {CopiedPackage[]} packages
+ */
 function writeDependencies(project, packages) {
   const manifest = readManifest(project);
   const sections = ['dependencies', 'devDependencies'];
@@ -81,7 +108,12 @@ function writeDependencies(project, packages) {
   writeFileSync(path, `${JSON.stringify(manifest, null, indent)}\n`);
 }
 
-/** Without overrides, pnpm asks the registry for the packages that our packages need of each other. */
+/**
+ * Without overrides, pnpm asks the registry for the packages that our packages need of each other.
+ *
+ * @param {Workspace} workspace
+ * @param {CopiedPackage[]} packages
+ */
 function writeWorkspace({ folder, settings }, packages) {
   for (const key of ['overrides', 'allowBuilds'])
     if (!settings.get(key)) settings.set(key, settings.createNode({}));

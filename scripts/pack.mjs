@@ -11,7 +11,8 @@ const packages = join(root, 'dist', 'packages');
 
 await buildIfNeeded();
 writePackages(packages);
-const { quoteArgument } = await import('../apps/cli/dist/terminal/spelling.js');
+/** @type {typeof import('../apps/cli/terminal/spelling.js')} */
+const { quoteArgument } = await import(import.meta.resolve('../apps/cli/dist/terminal/spelling.js'));
 const add = `node ${quoteArgument(join(root, 'bin', 'add-packages.js'))}`;
 console.log(
   `To add the packages to your project, run one of these in its folder:\n\n  ${add} npm\n  ${add} pnpm`,

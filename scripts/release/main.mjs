@@ -21,6 +21,7 @@ const { GITHUB_SERVER_URL, GITHUB_REPOSITORY, GITHUB_SHA, GITHUB_REF_TYPE, GITHU
 const repository =
   GITHUB_SERVER_URL && GITHUB_REPOSITORY ? `${GITHUB_SERVER_URL}/${GITHUB_REPOSITORY}` : undefined;
 
+/** @param {string[]} args */
 async function release(args) {
   if (args.join(' ') !== '--dry-run') {
     throw new Error('only the workflow publishes. To build its files, run: npm run release -- --dry-run');
@@ -42,14 +43,17 @@ async function release(args) {
   console.log(`\n${writeChecksums()}\nVersion ${version} is in dist/release. Nothing was published.`);
 }
 
+/** @param {import('./write-packages.mjs').PackedPackage} packed */
 function checkPackage({ manifest, tarball }) {
   const tools = join(root, 'node_modules', '.bin');
-  const profile = manifest.exports['.']?.require === undefined ? 'esm-only' : 'node16';
+  const main = manifest.exports['.'];
+  const profile = typeof main === 'object' && 'require' in main ? 'node16' : 'esm-only';
   run(join(tools, 'publint'), ['--strict', tarball]);
   run(join(tools, 'attw'), ['--profile', profile, '--format', 'ascii', tarball]);
   console.log(`${manifest.name} passes publint and attw`);
 }
 
+/** @param {string} helm */
 function writeChart(helm) {
   const copy = join(folder, 'chart');
   cpSync(join(root, 'deploy', 'helm'), copy, { recursive: true });
@@ -77,13 +81,19 @@ function writeImage() {
 
 /** In the format of `sha256sum --check`. */
 function writeChecksums() {
+  /** @param {string} file */
   const lineOf = (file) => `${hash('sha256', readFileSync(join(folder, file)))}  ${file}\n`;
   const text = readdirSync(folder).sort().map(lineOf).join('');
   writeFileSync(join(folder, 'SHA256SUMS'), text);
   return text;
 }
 
-/** Shows the output only if the program fails. */
+/**
+ * Shows the output only if the program fails.
+ *
+ * @param {string} program
+ * @param {string[]} args
+ */
 function run(program, args) {
   const { status, error, stdout, stderr } = spawnSync(program, args, { cwd: root, encoding: 'utf8' });
   if (status !== 0) throw new Error(`${program} ${args.join(' ')}\n${error?.message ?? stdout + stderr}`);

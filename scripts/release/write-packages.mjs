@@ -10,9 +10,31 @@ import { packageFolders } from '../build.mjs';
 import { npmCommand, root, withSlashes } from '../node.mjs';
 import { writeGuides, writeReadme } from './write-documents.mjs';
 
+/**
+ * @template Target
+ * @typedef {object} ManifestWith
+ * @property {string} name
+ * @property {string} version
+ * @property {boolean} [private]
+ * @property {string[]} files
+ * @property {Record<string, Target>} exports
+ * @property {Record<string, string>} [dependencies]
+ * @property {Record<string, string>} [optionalDependencies]
+ * @property {Record<string, string>} [devDependencies]
+ */
+/** @typedef {string | { 'atoll-source'?: string, require?: string, default: string }} ExportTarget */
+/** @typedef {ManifestWith<ExportTarget>} Manifest */
+/** @typedef {{ folder: string, manifest: Manifest, copy: string }} PackageCopy */
+/** @typedef {{ manifest: ManifestWith<string | object>, tarball: string }} PackedPackage */
+
+/** @param {string[]} path */
 const readText = (...path) => readFileSync(join(...path), 'utf8');
 
-/** The `folder` and the `manifest` of each package that is published. */
+/**
+ * The packages that are published.
+ *
+ * @returns {{ folder: string, manifest: Manifest }[]}
+ */
 export function publishedPackages() {
   return packageFolders()
     .map((folder) => ({ folder, manifest: JSON.parse(readText(root, folder, 'package.json')) }))
@@ -22,7 +44,9 @@ export function publishedPackages() {
 /**
  * Replaces the content of `destination`. Returns the `tarball` and the published `manifest` of each package.
  *
+ * @param {string} destination
  * @param {string} [repository] its web address, if it is known
+ * @returns {PackedPackage[]}
  */
 export function writePackages(destination, repository) {
   rmSync(destination, { recursive: true, force: true });
@@ -36,22 +60,32 @@ export function writePackages(destination, repository) {
     for (const one of packages) writeGuides(one, repository);
     const manifests = packages.map((one) => writeManifest(one, imported, repository));
     const args = ['pack', '--loglevel=error', ...packages.map(({ copy }) => copy)];
-    const options = { cwd: copies, encoding: 'utf8' };
-    const files = execFileSync(...npmCommand([...args, '--pack-destination', destination]), options).split(
-      '\n',
-    );
-    return manifests.map((manifest, index) => ({ manifest, tarball: join(destination, files[index]) }));
+    execFileSync(...npmCommand([...args, '--pack-destination', destination]), { cwd: copies });
+    return manifests.map((manifest) => ({ manifest, tarball: join(destination, tarballOf(manifest)) }));
   } finally {
     rmSync(copies, { recursive: true });
   }
 }
 
+/**
+ * The name that `npm pack` gives the file.
+ *
+ * @param {{ name: string, version: string }} manifest
+ */
+const tarballOf = ({ name, version }) => `${name.replace('@', '').replace('/', '-')}-${version}.tgz`;
+
+/**
+ * @param {PackageCopy} packageCopy
+ * @param {string} [repository]
+ */
 function copyFiles({ folder, manifest, copy }, repository) {
   const from = join(root, folder);
   const included = manifest.files.filter((pattern) => !pattern.startsWith('!'));
   const excluded = manifest.files.filter((pattern) => pattern.startsWith('!'));
   // On Windows, some versions of Node pass a path with the prefix of its namespace.
+  /** @param {string} path */
   const inPackage = (path) => relative(toNamespacedPath(from), toNamespacedPath(path));
+  /** @param {string} path */
   const filter = (path) => !excluded.some((pattern) => matchesGlob(inPackage(path), pattern.slice(1)));
   for (const path of globSync(included, { cwd: from })) {
     cpSync(join(from, path), join(copy, path), { recursive: true, filter });
@@ -64,6 +98,11 @@ function copyFiles({ folder, manifest, copy }, repository) {
   writeReadme({ folder, manifest, copy }, repository);
 }
 
+/**
+ * @param {string} folder
+ * @param {string} pattern
+ * @param {(text: string, file: string) => string} edit
+ */
 function editFiles(folder, pattern, edit) {
   for (const file of globSync(pattern, { cwd: folder })) {
     writeFileSync(join(folder, file), edit(readText(folder, file), file));
@@ -73,6 +112,9 @@ function editFiles(folder, pattern, edit) {
 /**
  * A package has no source files. Bundlers warn about a map whose sources are missing, and debuggers show
  * nothing.
+ *
+ * @param {{ sources: string[] }} map
+ * @param {string} folder
  */
 function withSources(map, folder) {
   return JSON.stringify({ ...map, sourcesContent: map.sources.map((path) => readText(folder, path)) });
@@ -80,6 +122,8 @@ function withSources(map, folder) {
 
 /**
  * The modules of our packages that published code, types or READMEs import, such as `@atoll/api/types.js`.
+ *
+ * @param {string} copies
  */
 function importedModules(copies) {
   const names = globSync('**/*.{js,cjs,ts,md}', { cwd: copies }).flatMap(
@@ -88,11 +132,18 @@ function importedModules(copies) {
   return [...new Set(names)].sort();
 }
 
+/**
+ * @param {PackageCopy} packageCopy
+ * @param {string[]} imported
+ * @param {string} [repository]
+ */
 function writeManifest({ folder, manifest, copy }, imported, repository) {
-  const { devDependencies: _bundled, ...published } = manifest;
-  published.exports = Object.fromEntries(
+  const { devDependencies: _bundled, ...kept } = manifest;
+  const exports = Object.fromEntries(
     intendedExports(manifest, imported).map(([path, target]) => [path, publishTarget(target, copy)]),
   );
+  /** @type {PackedPackage['manifest'] & { repository?: object }} */
+  const published = { ...kept, exports };
   // npm rejects the provenance of a package that does not name the repository that built it.
   if (repository !== undefined) {
     published.repository = { type: 'git', url: `git+${repository}.git`, directory: withSlashes(folder) };
@@ -104,15 +155,22 @@ function writeManifest({ folder, manifest, copy }, imported, repository) {
 /**
  * Entry points and files stay. Of `./internal` and of patterns such as `./*.js`, only the imported modules
  * stay.
+ *
+ * @param {Manifest} manifest
+ * @param {string[]} imported
+ * @returns {[string, ExportTarget][]}
  */
 function intendedExports({ name, exports }, imported) {
+  /** @param {[string, ExportTarget]} entry */
   const isInternal = ([path]) => path === './internal' || path.endsWith('*.js');
   const internal = Object.entries(exports).filter(isInternal);
   const paths = imported.filter((one) => one.startsWith(`${name}/`)).map((one) => one.replace(name, '.'));
+  /** @type {[string, ExportTarget][]} */
   const used = paths.flatMap((path) => {
     for (const [pattern, target] of internal) {
       const match = new RegExp(`^${pattern.replace('*', '(.+)')}$`).exec(path);
-      if (match !== null) return [[path, JSON.parse(JSON.stringify(target).replaceAll('*', match[1]))]];
+      if (match !== null)
+        return [[path, JSON.parse(JSON.stringify(target).replaceAll('*', match[1] ?? '*'))]];
     }
     return [];
   });
@@ -122,6 +180,9 @@ function intendedExports({ name, exports }, imported) {
 /**
  * Removes the condition for sources. A CommonJS bundle gets a `.d.cts` file, because TypeScript reads `.d.ts`
  * as an ES module here.
+ *
+ * @param {ExportTarget} target
+ * @param {string} copy
  */
 function publishTarget(target, copy) {
   if (typeof target === 'string') return target;
