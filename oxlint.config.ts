@@ -37,10 +37,34 @@ const forbid = (...forms: readonly object[]): DummyRuleMap => ({
 export default defineConfig<OxlintConfig>({
   ignorePatterns: ['**/dist/**', 'test/conventions/planted/**'],
   options: { typeAware: true, reportUnusedDisableDirectives: 'error' },
-  plugins: ['typescript', 'unicorn'],
+  plugins: ['typescript', 'unicorn', 'oxc'],
   jsPlugins: [{ name: 'eslint-js', specifier: 'oxlint-plugin-eslint' }],
-  categories: { correctness: 'off' },
+  categories: { correctness: 'error' },
   rules: {
+    // `then` is a property of the operation `at`, and never a function.
+    'unicorn/no-thenable': 'off',
+    // We copy a collection that a loop changes, and group the arguments of a command with a spread.
+    'unicorn/no-useless-spread': 'off',
+    // Our interfaces declare methods, and closures without `this` implement most of them.
+    'typescript/unbound-method': 'off',
+    // It reports each `String(json)`, and `Y.Text`, whose types omit `toString`.
+    'typescript/no-base-to-string': 'off',
+    // `void (await work())` drops a result, so that the function returns `Promise<void>`.
+    'typescript/no-meaningless-void-operator': 'off',
+    // It trusts types that omit `undefined`, such as those of optional groups in a regular expression.
+    'typescript/no-useless-default-assignment': 'off',
+    // `Actor | 'unknown'` documents a special value, although both are strings.
+    'typescript/no-redundant-type-constituents': 'off',
+    // Code that escapes or measures text matches control characters on purpose.
+    'no-control-regex': 'off',
+    // We spread a string to get its code points. The two classes are injection tokens for plain objects.
+    'typescript/no-misused-spread': ['error', { allow: ['string', 'PeerService', 'StartSettings'] }],
+    // A fixture of Vitest must destructure its first parameter.
+    'no-empty-pattern': ['error', { allowObjectPatternsAsParameters: true }],
+    'no-unused-vars': [
+      'error',
+      { argsIgnorePattern: '^_', varsIgnorePattern: '^_', caughtErrorsIgnorePattern: '^_' },
+    ],
     'no-empty': ['error', { allowEmptyCatch: false }],
     'no-var': 'error',
     'prefer-const': 'error',
@@ -64,33 +88,16 @@ export default defineConfig<OxlintConfig>({
       files: ['**/*.{ts,tsx}'],
       rules: {
         'no-array-constructor': 'error',
-        'no-unused-expressions': 'error',
-        'no-unused-vars': [
-          'error',
-          { argsIgnorePattern: '^_', varsIgnorePattern: '^_', caughtErrorsIgnorePattern: '^_' },
-        ],
         'prefer-rest-params': 'error',
         'prefer-spread': 'error',
-        'typescript/await-thenable': 'error',
         'typescript/ban-ts-comment': 'error',
-        'typescript/no-duplicate-enum-values': 'error',
         'typescript/no-empty-object-type': 'error',
         'typescript/no-explicit-any': 'error',
-        'typescript/no-extra-non-null-assertion': 'error',
-        'typescript/no-floating-promises': 'error',
-        'typescript/no-misused-new': 'error',
         'typescript/no-misused-promises': 'error',
         'typescript/no-namespace': 'error',
-        'typescript/no-non-null-asserted-optional-chain': 'error',
         'typescript/no-require-imports': 'error',
-        'typescript/no-this-alias': 'error',
         'typescript/no-unnecessary-type-constraint': 'error',
-        'typescript/no-unsafe-declaration-merging': 'error',
         'typescript/no-unsafe-function-type': 'error',
-        'typescript/no-wrapper-object-types': 'error',
-        'typescript/prefer-as-const': 'error',
-        'typescript/prefer-namespace-keyword': 'error',
-        'typescript/triple-slash-reference': 'error',
         'typescript/consistent-type-imports': ['error', { fixStyle: 'inline-type-imports' }],
         'typescript/switch-exhaustiveness-check': [
           'error',
@@ -99,6 +106,17 @@ export default defineConfig<OxlintConfig>({
       },
     },
     { files: specs, rules: forbid(...noSkippedTests) },
+    {
+      files: [...specs, 'test/**'],
+      rules: {
+        // A test sorts to compare two lists, and any fixed order will do.
+        'typescript/require-array-sort-compare': 'off',
+        // Tests make ids with `[...'abc']`, and the option `allow` does not apply to literals.
+        'typescript/no-misused-spread': 'off',
+      },
+    },
+    // Each `random.chance(0.05)` draws a new number, so equal conditions can have different results.
+    { files: ['test/simulation/**'], rules: { 'no-dupe-else-if': 'off' } },
     {
       rules: { 'unicorn/no-process-exit': 'off' },
       files: [

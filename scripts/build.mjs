@@ -48,6 +48,7 @@ export function packageFolders() {
 const notSources = new Set(['dist', 'node_modules']);
 
 function sourceFiles(folders) {
+  /** @type {string[]} */
   const found = [];
   const visit = (folder) => {
     for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {

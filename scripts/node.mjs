@@ -12,7 +12,11 @@ import { fileURLToPath, pathToFileURL } from 'url';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
-/** A path as Git, globs and links write it. */
+/**
+ * A path as Git, globs and links write it.
+ *
+ * @param {string} path
+ */
 export const withSlashes = (path) => path.split(sep).join('/');
 
 const isWindows = process.platform === 'win32';

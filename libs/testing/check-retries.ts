@@ -235,6 +235,7 @@ function jsonOf(value: unknown, ignored: readonly string[], replaced?: ReadonlyM
 function plainOf(value: unknown): unknown {
   if (value instanceof Map) return Object.fromEntries(value);
   if (value instanceof Set) return [...value];
+  // eslint-disable-next-line typescript/no-misused-spread -- only the own properties are compared
   if (value instanceof Error) return { ...value, message: value.message };
   return typeof value === 'bigint' ? String(value) : value;
 }

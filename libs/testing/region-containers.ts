@@ -61,7 +61,7 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
   const orFail = <T>(work: Promise<T>): Promise<T> =>
     work.catch(async (error: unknown) => {
       await containers.remove();
-      throw new StartFailed(`${messageOf(error)}\n${log}`, { cause: error });
+      throw new StartFailed(`${messageOf(error)}\n${String(log)}`, { cause: error });
     });
   const schema = await orFail(buildSchema(settings.config));
   const places = await orFail(planPlaces(regions, containers));

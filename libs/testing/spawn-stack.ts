@@ -30,7 +30,7 @@ export async function spawnStack(
   let isStopping = false;
   // The test itself sees only that the regions do not respond.
   child.once('close', () => {
-    if (!isStopping) process.stderr.write(`the regions of the test have ended:\n${lines}\n`);
+    if (!isStopping) process.stderr.write(`the regions of the test have ended:\n${String(lines)}\n`);
   });
   // Until `stop`, the program does not keep this process running.
   child.unref();

@@ -545,7 +545,8 @@ describe('a required field', () => {
   it('can be lost to a concurrent delete, as its type says, and comes back with a restore', async () => {
     type Value<T extends keyof Blog['entities']> = EntityValue<Blog['entities'][T]>;
     expectTypeOf<Value<'draft'>['title']>().toEqualTypeOf<string | null>();
-    expectTypeOf<Value<'draft'>['language'] | Value<'article'>['title']>().toEqualTypeOf<string>();
+    expectTypeOf<Value<'draft'>['language']>().toEqualTypeOf<string>();
+    expectTypeOf<Value<'article'>['title']>().toEqualTypeOf<string>();
     const values = () => everywhere(async ({ draft }) => (await draft.read('2')).value);
     const { draft } = sessionIn('us');
     await draft.create('2', complete);

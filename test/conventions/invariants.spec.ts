@@ -17,7 +17,7 @@ function sections(): Map<string, string> {
   for (const line of text.split('\n')) {
     const opens = /^[\s|*#-]*(INV-\d+)\b/.exec(line)?.[1];
     if (opens !== undefined) current = opens;
-    else if (/^#/.test(line)) current = undefined;
+    else if (line.startsWith('#')) current = undefined;
     if (current !== undefined) found.set(current, `${found.get(current) ?? ''}${line}\n`);
   }
   return found;

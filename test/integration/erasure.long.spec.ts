@@ -47,7 +47,7 @@ async function markersInKafka(harness: FaultHarness, region: string): Promise<re
     marker,
     records
       .flat()
-      .map(({ message }) => `${message.key} ${message.value}`)
+      .map(({ message }) => `${String(message.key)} ${String(message.value)}`)
       .join(' '),
   );
 }

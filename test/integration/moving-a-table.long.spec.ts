@@ -27,6 +27,7 @@ function schemaOfGuide(): Atoll {
     .replaceAll(/^import .*/gm, '')
     .replace('export default', 'return');
   const imports = { defineAtoll, entity, lastWriterWins, z };
+  // eslint-disable-next-line typescript/no-implied-eval -- it runs the code of the guide
   return new Function(...Object.keys(imports), body)(...Object.values(imports)) as Atoll;
 }
 

@@ -343,7 +343,9 @@ function strongRow(strong: VoterStatus, { region, shards: all }: Topology): read
   const epochs = new Map<string, number>();
   for (const { decided } of shards) epochs.set(decided, (epochs.get(decided) ?? 0) + 1);
   const leaderless = shards.filter((shard) => shard.leaderless).length;
-  const shown = [...epochs].sort().map(([epoch, count]) => `${epoch === '' ? 'none' : epoch} × ${count}`);
+  const shown = [...epochs]
+    .sort(([one], [other]) => one.localeCompare(other, 'en', { numeric: true }))
+    .map(([epoch, count]) => `${epoch === '' ? 'none' : epoch} × ${count}`);
   const leaving = former.filter(({ retired }) => !retired);
   return [
     region,

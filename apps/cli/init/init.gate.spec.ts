@@ -280,7 +280,7 @@ describe('operator.yaml', () => {
   it('gives a running command the token that has replaced the one in its file', async () => {
     const [region] = await readEndpoints({ settings });
     writeFileSync(join(dir, 'secrets/admin-token'), 'renewed\n');
-    expect((region?.token as () => string)()).toBe('renewed');
+    expect((region!.token as () => string)()).toBe('renewed');
   });
 
   it('is not needed for a token of its own', async () => {

@@ -343,7 +343,7 @@ describe('atoll undo', () => {
           one === 'delete' ? one : [one === 'rename' ? title('x') : units('spend', one)],
         );
       expect((await undo(line))['tea']?.left).toContainEqual(expect.objectContaining({ field: 'units' }));
-      return ((await valueOf('stock/tea'))?.units as JsonObject).value;
+      return ((await valueOf('stock/tea'))!.units as JsonObject).value;
     };
     expect(await afterUndo(3, 'delete')).toBe(7);
     expect(await afterUndo(2, 'delete', 'delete', 'rename', 'delete')).toBe(5);

@@ -83,7 +83,7 @@ describe('a JSON body', () => {
   });
 
   it('ends its strings where JSON.parse does', () => {
-    const part = fc.constantFrom('\\', '\"', '"', ',', '[', 'x'.repeat(40), ':', 'é');
+    const part = fc.constantFrom('\\', '\\"', '"', ',', '[', 'x'.repeat(40), ':', 'é');
     const strings = fc.array(fc.array(part, { maxLength: 12 }).map((parts) => parts.join('')));
     fc.assert(fc.property(strings, (value) => void expect(parse(JSON.stringify(value))).toEqual(value)));
   });

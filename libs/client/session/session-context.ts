@@ -290,6 +290,7 @@ export class SessionContext {
     return (this.header.read()?.length ?? 0) > shortTokenLength;
   }
 
+  // eslint-disable-next-line no-unused-private-class-members -- `runCall` calls it on each session
   private shorten(): Promise<void> {
     this.shortening ??= shortenTokens(this.failover, this.tokens, () => this.hasLongHeader).finally(
       () => (this.shortening = undefined),

@@ -110,7 +110,7 @@ const recordsAsLost = ({ met = [] }: Event, attempts: readonly Change[]): boolea
 
 /** The facts of a history, and what the entity shows after it. */
 function outcomeOf(type: EntityType, events: readonly Event[]) {
-  const { code } = type.fields.get('it')?.policy as AnyPolicy;
+  const { code } = type.fields.get('it')!.policy as AnyPolicy;
   const state = replayLog(type, events);
   const value = entityValue(type, state)?.it;
   const conflicts = openConflicts(type, state);

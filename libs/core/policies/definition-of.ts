@@ -34,14 +34,14 @@ export function definitionOf(description: Json | undefined): PolicyDefinition {
 /** The details of a policy that only a later release knows. A client can receive one from a newer region. */
 function unknown({ name = '' }: JsonObject): PolicyDetails {
   return {
-    summary: `Unknown policy ${name}`,
+    summary: `Unknown policy ${String(name)}`,
     forms: {},
     valueSchema: undefined,
     column: 'jsonb',
     index: {},
     addsUp: true,
     difference() {
-      throw new UnreachableValue(`this release does not know the policy ${name}`);
+      throw new UnreachableValue(`this release does not know the policy ${String(name)}`);
     },
     touch: () => undefined,
     sample: () => null,

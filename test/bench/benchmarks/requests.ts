@@ -33,11 +33,10 @@ export const requestsBenchmark: Benchmark = {
     const { rounds: count, warmUpSeconds, seconds, documents } = plans[context.scale];
     const [settings] = await regionSettings(context, [context.servers.near]);
     const peers = new URL('../peers/', import.meta.url);
+    const postgresUrl = await context.servers.newDatabase(context.servers.near);
     const [region, plain, constant] = await Promise.all([
       startRegion(context, settings),
-      startContender<typeof openPlainHandler>(context, new URL('plain-handler.js', peers), {
-        postgresUrl: await context.servers.newDatabase(context.servers.near),
-      }),
+      startContender<typeof openPlainHandler>(context, new URL('plain-handler.js', peers), { postgresUrl }),
       startContender<typeof openConstantHandler>(
         context,
         new URL('constant-handler.js', peers),

@@ -496,7 +496,8 @@ it(
       await admin.deleteTopics({ topics: [eventTopicOf('eu')] }).finally(() => admin.disconnect());
     };
     await Promise.all(regions.map(deleteTopic));
-    await Promise.all([suite.restart('us'), suite.restart('ap'), startWith('eu', await newDatabase('eu'))]);
+    const startEmpty = async () => startWith('eu', await newDatabase('eu'));
+    await Promise.all([suite.restart('us'), suite.restart('ap'), startEmpty()]);
     expect((await atoll('region', 'join', 'eu', '--apply')).out).toContain('have different events');
     await startWith('us', await newDatabase('us'));
     const joins = await Promise.all(['us', 'eu'].map((region) => atoll('region', 'join', region, '--apply')));

@@ -25,7 +25,7 @@ export class FollowedCopy {
 
   constructor(
     private readonly world: SimWorld,
-    private readonly swarm: Swarm,
+    swarm: Swarm,
     private readonly random: SeededRandom,
     scope: 'entity' | 'type',
   ) {

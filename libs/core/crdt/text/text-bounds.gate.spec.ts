@@ -40,7 +40,10 @@ function countVisits(items: readonly object[]): () => number {
       visits += 1;
       return right;
     };
-    Object.defineProperty(item, 'right', { get, set: (next: Item | null) => (right = next) });
+    const set = (next: Item | null) => {
+      right = next;
+    };
+    Object.defineProperty(item, 'right', { get, set });
   }
   return () => visits;
 }

@@ -1,0 +1,3 @@
+export function check(count: number): void {
+  if (count < 0) new Error('the count is negative');
+}

@@ -1,0 +1,7 @@
+export function attempt(work: () => void): string {
+  try {
+    work();
+  } finally {
+    return 'done';
+  }
+}

@@ -1,0 +1,1 @@
+export const sorted = (shards: number[]): number[] => shards.sort();

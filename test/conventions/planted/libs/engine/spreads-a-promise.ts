@@ -1,0 +1,1 @@
+export const copy = (loading: Promise<{ id: string }>): object => ({ ...loading });
