@@ -13,7 +13,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { cp, mkdir, readFile, readdir, rm, writeFile } from 'node:fs/promises';
 import { dirname, extname, join, relative, sep } from 'node:path';
 import { createInterface } from 'node:readline';
-import { withLock } from '../libs/devstack/programs/with-lock.js';
+import { withLock } from '../libs/devstack/programs/file-lock.js';
 import { buildConsole } from './build-console.mjs';
 import { buildRegion, regionBundle } from './build-region.mjs';
 import { licences } from './licences.mjs';

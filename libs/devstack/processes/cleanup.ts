@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { unlock } from '@atoll/devstack/processes/file-lock.js';
+import { unlock } from '@atoll/devstack/programs/file-lock.js';
 import {
   descendants,
   identify,

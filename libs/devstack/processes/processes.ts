@@ -1,37 +1,19 @@
 import { realpathSync } from 'node:fs';
 import { sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { processTable, type ProcessRow } from '@atoll/devstack/processes/process-table.js';
+import {
+  hasEnded,
+  identify,
+  isAlive,
+  processTable,
+  type ProcessIdentity,
+} from '@atoll/devstack/programs/process-table.js';
 
-/** Identifies a process, also after its pid was given to another process. */
-export interface ProcessIdentity {
-  readonly pid: number;
-  readonly startedAt: string;
-}
-
-function row(pid: number): ProcessRow | undefined {
-  const found = processTable.row(pid);
-  return found === undefined || hasEnded(found) ? undefined : found;
-}
-
-/** Whether the process is a zombie, or about to be removed. */
-function hasEnded({ state }: ProcessRow): boolean {
-  return state === 'Z' || state === 'X';
-}
-
-/** The identity of a running process; `undefined` if there is none with this pid. A zombie does not count. */
-export function identify(pid: number): ProcessIdentity | undefined {
-  const found = row(pid);
-  return found && { pid, startedAt: found.startedAt };
-}
-
-export function isAlive(identity: ProcessIdentity): boolean {
-  return row(identity.pid)?.startedAt === identity.startedAt;
-}
+export { identify, isAlive, type ProcessIdentity };
 
 /** Whether the process is suspended. After SIGSTOP, a busy machine lets it run for a moment. */
 export function isSuspended(pid: number): boolean {
-  return row(pid)?.state === 'T';
+  return processTable.row(pid)?.state === 'T';
 }
 
 /** All running children of the given processes, at any depth. */

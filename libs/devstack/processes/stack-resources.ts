@@ -1,5 +1,5 @@
 import { DevStackError } from '../errors.js';
-import { tryLock, unlock } from './file-lock.js';
+import { tryLock, unlock } from '../programs/file-lock.js';
 import { identify, isAlive, signal, type ProcessIdentity } from './processes.js';
 import { cleanUpStack } from './cleanup.js';
 import { emptyRecord, writeRecord, type RecordedProcess } from './stack-record.js';
@@ -80,7 +80,7 @@ export class StackResources {
     if (attempt.kind === 'held') return false;
     this.record.locks.push({ path: attempt.path, nonce: attempt.nonce });
     this.write();
-    if (attempt.after !== undefined) await cleanUpStack(attempt.after.runDirectory);
+    if (attempt.after?.runDirectory !== undefined) await cleanUpStack(attempt.after.runDirectory);
     return true;
   }
 

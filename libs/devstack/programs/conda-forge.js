@@ -5,8 +5,8 @@ import { rm, symlink, writeFile } from 'node:fs/promises';
 import { arch, platform } from 'node:os';
 import { basename, delimiter, dirname, join } from 'node:path';
 import { createOpenDirectory, homeDirectory } from './cache-directory.js';
+import { withLock } from './file-lock.js';
 import { installedPackage } from './find-programs.js';
-import { withLock } from './with-lock.js';
 
 /** Each can install packages of conda-forge, without root. */
 const tools = ['micromamba', 'mamba', 'conda', 'pixi'];

@@ -1,7 +1,5 @@
 import { mkdirSync } from 'node:fs';
-import { resolve } from 'node:path';
-import { tryLock, unlock } from '@atoll/devstack/processes/file-lock.js';
-import { identify } from '@atoll/devstack/processes/processes.js';
+import { thisProcess, tryLock, unlock } from '@atoll/devstack/programs/file-lock.js';
 import { connectRegions, type ConnectedAtoll } from '../connected-atoll.js';
 import {
   checkPlan,
@@ -138,11 +136,7 @@ function isFault(step: unknown): boolean {
  */
 function lockDrill(name: string, run: DrillRun): () => void {
   mkdirSync(run.reports, { recursive: true });
-  const holder = identify(process.pid);
-  const lock = tryLock(`${pathOf(name, run)}.lock`, {
-    holders: holder === undefined ? [] : [holder],
-    runDirectory: resolve(run.reports),
-  });
+  const lock = tryLock(`${pathOf(name, run)}.lock`, { holders: [thisProcess()] });
   if (lock.kind === 'held') {
     const pid = lock.by?.holders[0]?.pid;
     throw new DrillRejected([`it already runs${pid === undefined ? '' : `, as process ${pid}`}`]);

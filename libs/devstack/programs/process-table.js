@@ -1,27 +1,33 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 
-export interface ProcessRow {
-  readonly pid: number;
-  readonly parent: number;
-  /** The letter that `ps` shows, such as T for a suspended process. */
-  readonly state: string | undefined;
-  /** Opaque. In `/proc`: clock ticks since boot. With `ps`: the start date. */
-  readonly startedAt: string;
-}
+/**
+ * @typedef {object} ProcessRow
+ * @property {number} pid
+ * @property {number} parent
+ * @property {string | undefined} state the letter that `ps` shows, such as T for a suspended process
+ * @property {string} startedAt opaque. In `/proc`: clock ticks since boot. With `ps`: the start date.
+ */
+
+/**
+ * Identifies a process, even after its pid was given to another process.
+ *
+ * @typedef {{ readonly pid: number, readonly startedAt: string }} ProcessIdentity
+ */
 
 /**
  * The processes of this machine. It has two readers, because a minimal Linux has no `ps`, and macOS has no
  * `/proc`.
+ *
+ * @typedef {object} ProcessTable
+ * @property {(pid: number) => ProcessRow | undefined} row
+ * @property {() => ProcessRow[]} rows
+ * @property {() => { pid: number, path: string }[]} workingDirectories real paths, of the processes that this
+ *   user may inspect
  */
-interface ProcessTable {
-  row(pid: number): ProcessRow | undefined;
-  rows(): ProcessRow[];
-  /** Real paths, of the processes that this user may inspect. */
-  workingDirectories(): { readonly pid: number; readonly path: string }[];
-}
 
-const procTable: ProcessTable = {
+/** @type {ProcessTable} */
+const procTable = {
   row: readProcRow,
   rows: () => listProcPids().flatMap((pid) => readProcRow(pid) ?? []),
   workingDirectories: () =>
@@ -34,8 +40,12 @@ const procTable: ProcessTable = {
     }),
 };
 
-/** Uses only options that Linux and macOS share, so that its tests run on both. */
-export const psTable: ProcessTable = {
+/**
+ * Uses only options that Linux and macOS share, so that its tests run on both.
+ *
+ * @type {ProcessTable}
+ */
+export const psTable = {
   row: (pid) => readPsRows('-p', String(pid))[0],
   rows: () => readPsRows('-A'),
   workingDirectories() {
@@ -52,14 +62,43 @@ export const psTable: ProcessTable = {
 
 export const processTable = process.platform === 'linux' ? procTable : psTable;
 
-function listProcPids(): number[] {
+/**
+ * Whether the process is a zombie, or about to be removed.
+ *
+ * @param {ProcessRow} row
+ */
+export function hasEnded({ state }) {
+  return state === 'Z' || state === 'X';
+}
+
+/**
+ * The identity of a running process; `undefined` if there is none with this pid. A zombie does not count.
+ *
+ * @param {number} pid
+ * @returns {ProcessIdentity | undefined}
+ */
+export function identify(pid) {
+  const row = processTable.row(pid);
+  return row === undefined || hasEnded(row) ? undefined : { pid, startedAt: row.startedAt };
+}
+
+/** @param {ProcessIdentity} identity */
+export function isAlive({ pid, startedAt }) {
+  return identify(pid)?.startedAt === startedAt;
+}
+
+function listProcPids() {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .map(Number);
 }
 
-function readProcRow(pid: number): ProcessRow | undefined {
-  let stat: string;
+/**
+ * @param {number} pid
+ * @returns {ProcessRow | undefined}
+ */
+function readProcRow(pid) {
+  let stat;
   try {
     stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
   } catch {
@@ -71,7 +110,11 @@ function readProcRow(pid: number): ProcessRow | undefined {
   return { pid, parent: Number(fields[1]), state: fields[0], startedAt: fields[19] ?? '' };
 }
 
-function readPsRows(...selection: string[]): ProcessRow[] {
+/**
+ * @param {string[]} selection
+ * @returns {ProcessRow[]}
+ */
+function readPsRows(...selection) {
   // In POSIX, the header after `=` extends to the end of its argument.
   const columns = ['pid', 'ppid', 'state', 'lstart'].flatMap((column) => ['-o', `${column}=`]);
   return outputOf('ps', [...columns, ...selection])
@@ -83,8 +126,13 @@ function readPsRows(...selection: string[]): ProcessRow[] {
     });
 }
 
-/** Ignores the exit code, which is 1 if a process has just ended. */
-function outputOf(command: string, args: readonly string[]): string {
+/**
+ * Ignores the exit code, which is 1 if a process has just ended.
+ *
+ * @param {string} command
+ * @param {readonly string[]} args
+ */
+function outputOf(command, args) {
   // Processes with different languages and time zones compare their start dates.
   const env = { PATH: `/bin:/usr/bin:/usr/sbin:${process.env['PATH']}`, LC_ALL: 'C', TZ: 'UTC' };
   const { stdout, error } = spawnSync(command, args, {

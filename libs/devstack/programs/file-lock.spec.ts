@@ -1,11 +1,11 @@
 // @needs unix
-import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { isStale, readLock, tryLock, unlock } from './file-lock.js';
-import { identify, type ProcessIdentity } from './processes.js';
+import { isStale, readLock, thisProcess, tryLock, unlock, withLock } from './file-lock.js';
+import { identify, type ProcessIdentity } from './process-table.js';
 
 const dead: ProcessIdentity = { pid: 2 ** 22 + 1, startedAt: '0' };
 
@@ -59,6 +59,19 @@ describe('a lock file', () => {
     expect(tryLock(path, ownedBy(me())).kind).toBe('acquired');
   });
 
+  it.each([
+    ['is empty', ''],
+    ['has only a pid', String(dead.pid)],
+  ])('is taken over if it %s', (_case, content) => {
+    writeFileSync(path, content);
+    expect(tryLock(path, ownedBy(me())).kind).toBe('acquired');
+  });
+
+  it('is released when the work fails', async () => {
+    await expect(withLock(path, () => Promise.reject(new Error('no space')))).rejects.toThrow('no space');
+    expect(readdirSync(directory)).toEqual([]);
+  });
+
   it('is not released by a process that has lost it', () => {
     tryLock(path, ownedBy(dead));
     const lost = { path, nonce: readLock(path)?.nonce ?? '' };
@@ -79,12 +92,11 @@ describe('a lock file', () => {
       });`;
     const paths = Array.from({ length: 100 }, (_, index) => join(directory, `${index}.lock`));
     for (const one of paths) tryLock(one, ownedBy(dead));
-    const module = new URL('./file-lock.ts', import.meta.url).href;
+    const module = new URL('./file-lock.js', import.meta.url).href;
     const race = Array.from({ length: 3 }, async () => {
       const { promise, resolve, reject } = Promise.withResolvers<string[]>();
       const worker = new Worker(source, {
         eval: true,
-        execArgv: ['--conditions=atoll-source'],
         workerData: { module, paths, owner: ownedBy(holder) },
       });
       worker.once('message', resolve).once('error', reject);
@@ -94,6 +106,17 @@ describe('a lock file', () => {
     });
     const won = (await Promise.all(race)).flat();
     expect(won.sort()).toEqual([...paths].sort());
+  });
+});
+
+describe('a lock file on Windows', () => {
+  beforeEach(() => void vi.spyOn(process, 'platform', 'get').mockReturnValue('win32'));
+  afterEach(() => void vi.restoreAllMocks());
+
+  it('is held while a process has the pid of its holder', () => {
+    tryLock(path, ownedBy({ ...thisProcess(), pid: dead.pid }));
+    expect(tryLock(path, ownedBy(thisProcess())).kind).toBe('acquired');
+    expect(tryLock(path, ownedBy(thisProcess())).kind).toBe('held');
   });
 });
 

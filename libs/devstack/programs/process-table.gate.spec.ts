@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { requiredProgram } from '@atoll/test/required-program.js';
-import { processTable, psTable } from './process-table.js';
-import { identify, processesWorkingIn } from './processes.js';
+import { processesWorkingIn } from '../processes/processes.js';
+import { identify, processTable, psTable } from './process-table.js';
 
 const root = realpathSync(mkdtempSync(join(tmpdir(), 'atoll-processes-')));
 afterAll(() => rmSync(root, { recursive: true }));
