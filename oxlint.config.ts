@@ -68,7 +68,11 @@ export default defineConfig<OxlintConfig>({
     'no-empty': ['error', { allowEmptyCatch: false }],
     'no-var': 'error',
     'prefer-const': 'error',
-    'no-warning-comments': ['error', { terms: ['todo', 'fixme', 'xxx'], location: 'anywhere' }],
+    // The last two terms are for JavaScript, which `ban-ts-comment` does not read.
+    'no-warning-comments': [
+      'error',
+      { terms: ['todo', 'fixme', 'xxx', 'ts-nocheck', 'ts-ignore'], location: 'anywhere' },
+    ],
     // Prettier wraps code, but not comments. The pattern ignores each line without a comment.
     'eslint-js/max-len': [
       'error',

@@ -31,6 +31,8 @@ export async function buildConsole() {
 /**
  * The text of each runbook that the script names, or that one of these links to, by the name of its file
  * without `.md`.
+ *
+ * @param {string} script
  */
 async function readRunbooks(script) {
   const folder = join(root, 'docs', 'operating', 'runbooks');
@@ -38,6 +40,7 @@ async function readRunbooks(script) {
     .map((file) => basename(file, '.md'))
     .filter((name) => name !== 'README');
   const needed = new Set(all.sort().filter((name) => script.includes(name)));
+  /** @type {Record<string, string>} */
   const texts = {};
   for (const name of needed) {
     texts[name] = await readFile(join(folder, `${name}.md`), 'utf8');
@@ -46,6 +49,11 @@ async function readRunbooks(script) {
   return texts;
 }
 
+/**
+ * @param {string} folder
+ * @param {readonly string[]} files
+ * @param {number} max
+ */
 async function checkSize(folder, files, max) {
   let bytes = 0;
   for (const file of files) bytes += gzipSync(await readFile(join(folder, file))).length;

@@ -70,6 +70,8 @@ export async function buildRegion() {
 /**
  * Runs after the bundle is written, because a region may start during the build. The folder of the compile
  * cache stays.
+ *
+ * @param {ReadonlySet<string>} written
  */
 async function removeFilesExcept(written) {
   for (const entry of await readdir(regionBundle, { withFileTypes: true })) {
@@ -90,6 +92,8 @@ ajv.compile = (schema) => function validate(value) {
  * Removes work that @platformatic/kafka 2.15 does when it is loaded. It compiles 40 validators of options,
  * which takes a third of a second and serves only its strict mode. And it loads the libraries for schema
  * registries.
+ *
+ * @returns {import('rolldown').Plugin}
  */
 function lighterKafkaClient() {
   return {
@@ -104,15 +108,22 @@ function lighterKafkaClient() {
   };
 }
 
-/** Writes the tables that `nameSourcesInStacks` reads: a source map without the columns of the sources. */
+/**
+ * Writes the tables that `nameSourcesInStacks` reads: a source map without the columns of the sources.
+ *
+ * @returns {import('rolldown').Plugin}
+ */
 function sourceLines() {
   return {
     name: 'source-lines',
     async generateBundle(_options, files) {
       const { decode } = await import('@jridgewell/sourcemap-codec');
-      for (const { fileName, map } of Object.values(files)) {
-        if (!map) continue;
-        const sources = map.sources.map((path) => withSlashes(relative(root, resolve(regionBundle, path))));
+      for (const file of Object.values(files)) {
+        if (file.type !== 'chunk' || !file.map) continue;
+        const { fileName, map } = file;
+        const sources = map.sources.map((path) =>
+          withSlashes(relative(root, resolve(regionBundle, path ?? ''))),
+        );
         const source = JSON.stringify({ sources, lines: decode(map.mappings).map(placesOf) });
         this.emitFile({ type: 'asset', fileName: `${fileName}.lines`, source });
       }
@@ -120,10 +131,12 @@ function sourceLines() {
   };
 }
 
+/** @param {readonly import('@jridgewell/sourcemap-codec').SourceMapSegment[]} segments */
 function placesOf(segments) {
   const places = [];
+  /** @type {{ source: number, line: number } | undefined} */
   let previous;
-  for (const [column, source, line] of segments) {
+  for (const [column, source, line = 0] of segments) {
     if (source === undefined || (source === previous?.source && line === previous.line)) continue;
     places.push(`${column + 1},${source},${line + 1}`);
     previous = { source, line };

@@ -33,13 +33,20 @@ const notPrograms = [join('libs', 'nestjs'), 'test'];
 export const compiler = join(root, 'node_modules', 'typescript-7', 'bin', 'tsc');
 
 const planted = join('test', 'conventions', 'planted');
+/** @param {string} path */
 const isSource = (path) => !path.endsWith('.spec.ts') && !path.startsWith(planted);
-/** What the programs read beside their code (HTML, Maven projects) is copied to the same place in `dist`. */
+/**
+ * What the programs read beside their code (HTML, Maven projects) is copied to the same place in `dist`.
+ *
+ * @param {string} path
+ */
 const isAsset = (path) =>
-  !['.ts', '.tsx', '.js', '.md', '.proto'].includes(extname(path)) && !/(tsconfig|package)\.json$/.test(path);
+  !['.ts', '.tsx', '.js', '.md', '.proto'].includes(extname(path)) &&
+  !/(tsconfig(\.\w+)?|package)\.json$/.test(path);
 
 /** Folders with a package.json of their own: `libs/core`, `apps/region`, `test` … */
 export function packageFolders() {
+  /** @param {string} group */
   const inGroup = (group) => readdirSync(join(root, group)).map((name) => join(group, name));
   const folders = [...inGroup('libs'), ...inGroup('apps'), 'test'];
   return folders.filter((folder) => existsSync(join(root, folder, 'package.json')));
@@ -47,9 +54,11 @@ export function packageFolders() {
 
 const notSources = new Set(['dist', 'node_modules']);
 
+/** @param {readonly string[]} folders */
 function sourceFiles(folders) {
   /** @type {string[]} */
   const found = [];
+  /** @param {string} folder */
   const visit = (folder) => {
     for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {
       const path = join(folder, entry.name);
@@ -64,6 +73,8 @@ function sourceFiles(folders) {
 /**
  * Changes whenever a file is written, replaced or renamed: the kernel sets `ctime`, and no program can set it
  * back.
+ *
+ * @param {readonly string[]} paths
  */
 function listingOf(paths) {
   const hash = createHash('sha256');
@@ -74,6 +85,7 @@ function listingOf(paths) {
   return hash.digest('hex');
 }
 
+/** @param {readonly string[]} paths */
 async function stampOf(paths) {
   const hash = createHash('sha256');
   for (const path of [...settings, ...paths]) {
@@ -85,7 +97,12 @@ async function stampOf(paths) {
   return hash.digest('hex');
 }
 
-/** Removes compiled files whose source is gone, so that nothing can import them. */
+/**
+ * Removes compiled files whose source is gone, so that nothing can import them.
+ *
+ * @param {string} folder
+ * @param {ReadonlySet<string>} sources
+ */
 async function removeStale(folder, sources) {
   const dist = join(root, folder, 'dist');
   const entries = await readdir(dist, { recursive: true, withFileTypes: true }).catch(() => []);
@@ -99,6 +116,10 @@ async function removeStale(folder, sources) {
   }
 }
 
+/**
+ * @param {string} folder
+ * @param {ReadonlySet<string>} sources
+ */
 async function copyAssets(folder, sources) {
   for (const path of sources) {
     if (!path.startsWith(folder + sep) || !isAsset(path)) continue;
@@ -108,7 +129,11 @@ async function copyAssets(folder, sources) {
   }
 }
 
-/** Compiles, and names each package that is compiled. */
+/**
+ * Compiles, and names each package that is compiled.
+ *
+ * @param {readonly string[]} projects
+ */
 async function compile(projects) {
   const child = spawn(process.execPath, [compiler, '-b', '--verbose', ...projects], {
     cwd: root,
@@ -134,13 +159,17 @@ async function compile(projects) {
  *
  * `@opentelemetry/api` must be such a peer: a copy that is newer than that of the application records
  * nothing. It is also a dependency of the client, for package managers that install no peers.
+ *
+ * @param {string} folder
  */
 async function bundleForCommonJs(folder) {
   const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8'));
   const entries = Object.values(manifest.exports ?? {}).filter((entry) => entry.require !== undefined);
   if (entries.length === 0) return;
   const { rolldown } = await import('rolldown');
+  /** @param {string} id */
   const isShared = (id) => id in (manifest.peerDependencies ?? {}) || /^@atoll\/client(\/|$)/.test(id);
+  /** @param {{ require: string }} entry */
   const nameOf = (entry) => withSlashes(relative('dist', entry.require)).replace(/\.cjs$/, '');
   const bundle = await rolldown({
     input: Object.fromEntries(entries.map((entry) => [nameOf(entry), join(root, folder, entry.default)])),
@@ -159,17 +188,30 @@ async function bundleForCommonJs(folder) {
   await bundle.close();
 }
 
+/** @param {string} path */
 const readText = (path) => readFile(path, 'utf8').catch(() => '');
 
+/** @param {string} name */
 const stampFileOf = (name) => join(root, 'dist', `.${name}.stamp`);
+/** @param {string} name */
 const listingFileOf = (name) => join(root, 'dist', `.${name}.listing`);
 
-/** Makes the next build with this name run, whatever its sources are. */
+/**
+ * Makes the next build with this name run, whatever its sources are.
+ *
+ * @param {string} name
+ */
 async function invalidate(name) {
   for (const file of [listingFileOf(name), stampFileOf(name)]) await rm(file, { force: true });
 }
 
-/** Runs `build` unless the sources in `folders` are those of the last build with this name. */
+/**
+ * Runs `build` unless the sources in `folders` are those of the last build with this name.
+ *
+ * @param {string} name
+ * @param {readonly string[]} folders
+ * @param {(sources: ReadonlySet<string>) => Promise<void>} build
+ */
 async function ifChanged(name, folders, build) {
   const stampFile = stampFileOf(name);
   const listingFile = listingFileOf(name);
@@ -188,6 +230,10 @@ async function ifChanged(name, folders, build) {
   });
 }
 
+/**
+ * @param {readonly string[]} folders
+ * @param {ReadonlySet<string>} sources
+ */
 async function buildPackages(folders, sources) {
   await compile(folders);
   for (const folder of folders) {

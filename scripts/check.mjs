@@ -10,7 +10,9 @@ import { join } from 'node:path';
 import { compiler } from './build.mjs';
 import { root } from './node.mjs';
 
+/** @param {string[]} path */
 const tool = (...path) => join(root, 'node_modules', ...path);
+/** @param {string[]} path */
 const cache = (...path) => tool('.cache', ...path);
 
 /** The longest first, which shortens the whole run. */
@@ -55,11 +57,14 @@ const steps = [
 const { FORCE_COLOR: _, ...environment } = process.env;
 const plain = { ...environment, NO_COLOR: '1' };
 
+/** @param {number} started */
 const secondsSince = (started) => ((performance.now() - started) / 1000).toFixed(1);
 
+/** @param {{ name: string, args: string[] }} step */
 async function runStep({ name, args }) {
   const started = performance.now();
   const child = spawn(process.execPath, args, { cwd: root, env: plain });
+  /** @type {Buffer[]} */
   const output = [];
   child.stdout.on('data', (chunk) => output.push(chunk));
   child.stderr.on('data', (chunk) => output.push(chunk));

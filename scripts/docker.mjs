@@ -12,13 +12,18 @@ function engineAddress() {
     : { host: url.hostname, port: url.port || 2375 };
 }
 
+/** @type {Record<string, string>} */
 const reasons = {
   ENOENT: 'no Docker engine is running',
   ECONNREFUSED: 'no Docker engine is running',
   EACCES: 'this user has no access to the Docker engine',
 };
 
-/** Resolves to undefined if an engine responds, else to the reason why none is available. */
+/**
+ * Resolves to undefined if an engine responds, else to the reason why none is available.
+ *
+ * @returns {Promise<string | undefined>}
+ */
 export function whyNoDocker() {
   return new Promise((resolve) => {
     const ping = request({ ...engineAddress(), path: '/_ping', timeout: timeoutMillis }, (response) => {
@@ -30,7 +35,9 @@ export function whyNoDocker() {
       );
     });
     ping.once('timeout', () => ping.destroy(new Error('the Docker engine does not respond')));
-    ping.once('error', (error) => resolve(reasons[error.code] ?? error.message));
+    ping.once('error', (/** @type {NodeJS.ErrnoException} */ error) =>
+      resolve(reasons[error.code ?? ''] ?? error.message),
+    );
     ping.end();
   });
 }

@@ -7,13 +7,15 @@ const separator = `\n\n${'-'.repeat(80)}\n\n`;
 
 /**
  * A plugin for rolldown. It writes the licences of all npm packages in a bundle to a file beside the bundle.
+ *
+ * @returns {import('rolldown').Plugin}
  */
 export function licences() {
   return {
     name: 'licences',
     generateBundle(_options, files) {
       const modules = Object.values(files)
-        .flatMap((file) => file.moduleIds ?? [])
+        .flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []))
         .map(withSlashes);
       const folders = modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []);
       const texts = new Set([...new Set(folders)].map(licenceOf));
@@ -24,14 +26,20 @@ export function licences() {
   };
 }
 
-/** The npm packages in the bundles below a folder, as `name@version`. */
+/**
+ * The npm packages in the bundles below a folder, as `name@version`.
+ *
+ * @param {string} folder
+ */
 export function bundledPackages(folder) {
   return globSync(`**/${fileName}`, { cwd: folder })
     .flatMap((file) => readFileSync(join(folder, file), 'utf8').split(separator))
     .map((text) => text.slice(0, text.indexOf('\n')).replace(' ', '@'));
 }
 
+/** @param {string} folder */
 function licenceOf(folder) {
+  /** @param {string} file */
   const read = (file) => readFileSync(join(folder, file), 'utf8').trim();
   const { name, version, license, author } = JSON.parse(read('package.json'));
   const texts = readdirSync(folder)

@@ -13,6 +13,9 @@ import { mutants } from '../test/conventions/mutants.mjs';
 import config from '../vitest.config.ts';
 import { root } from './node.mjs';
 
+/** @import { Vitest } from 'vitest/node' */
+/** @typedef {(typeof mutants)[number]} Mutant */
+
 /** One per core of a small machine. */
 const instances = 2;
 /**
@@ -22,15 +25,22 @@ const instances = 2;
 const fileMillisMax = 300_000;
 
 const texts = process.argv.slice(2);
+/** @type {(mutant: Mutant, text: string) => boolean} */
 const matches = ({ name, rule }, text) => name.includes(text) || rule === text;
 for (const text of texts)
   if (!mutants.some((mutant) => matches(mutant, text)))
     throw new Error(`no mutant has "${text}" in its name or as its rule`);
 const chosen = mutants.filter((mutant) => texts.length === 0 || texts.some((text) => matches(mutant, text)));
 
+/** @param {string} name */
 const literal = (name) => name.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
 
-/** Runs the tests of these mutants. @returns the tests, and the errors outside of tests */
+/**
+ * Runs the tests of these mutants. Returns the tests, and the errors outside of tests.
+ *
+ * @param {Vitest} vitest
+ * @param {readonly Mutant[]} list
+ */
 async function runTests(vitest, list) {
   const specifications = [...Map.groupBy(list, ({ spec }) => spec)].map(([spec, ofSpec]) =>
     vitest.getRootProject().createSpecification(join(root, spec), {
@@ -38,6 +48,7 @@ async function runTests(vitest, list) {
     }),
   );
   // The timeout of a test cannot end an endless loop. A second cancellation kills the worker process.
+  /** @type {Error[]} */
   const errors = [];
   const watchdog = setTimeout(() => {
     errors.push(new Error('the test did not end in time'));
@@ -49,16 +60,28 @@ async function runTests(vitest, list) {
   return {
     // After a cancellation, the results can be those of an earlier run.
     tests: errors.length > 0 ? [] : modules.flatMap((module) => [...module.children.allTests()]),
-    errors: [...errors, ...modules.flatMap((module) => module.errors()), ...unhandledErrors],
+    errors: [
+      ...errors,
+      ...modules.flatMap((module) => module.errors()),
+      .../** @type {Error[]} */ (unhandledErrors),
+    ],
   };
 }
 
-/** Another error may only show that the mutant is badly written, also if an assertion reports it. */
+/**
+ * Another error may only show that the mutant is badly written, also if an assertion reports it.
+ *
+ * @param {{ name?: string, message: string }} error
+ */
 const isFailedAssertion = ({ name, message }) =>
   (name === 'AssertionError' || message.includes('instead of rejecting')) &&
   !/TypeError|ReferenceError|instead of resolving/.test(message);
 
-/** @param mutated the changed source of a file, by its path */
+/**
+ * @param {Vitest} vitest
+ * @param {Map<string, string>} mutated the changed source of a file, by its path
+ * @param {Mutant} mutant
+ */
 async function tryMutant(vitest, mutated, mutant) {
   const path = join(root, mutant.file);
   const parts = readFileSync(path, 'utf8').split(mutant.find);
@@ -70,11 +93,15 @@ async function tryMutant(vitest, mutated, mutant) {
   vitest.invalidateFile(path);
   const ofTests = tests.flatMap((test) => test.result().errors ?? []);
   const assertion = ofTests.find(isFailedAssertion);
-  const reason = (assertion ?? ofTests[0] ?? errors[0])?.message.split('\n')[0].slice(0, 160);
+  const reason = (assertion ?? ofTests[0] ?? errors[0])?.message.split('\n')[0]?.slice(0, 160);
   return { isCaught: assertion !== undefined, reason: reason ?? 'no test failed' };
 }
 
-/** Takes mutants from the queue until it is empty. @returns those that passed */
+/**
+ * Takes mutants from the queue until it is empty. Returns those that passed.
+ *
+ * @param {Mutant[]} queue
+ */
 async function runInstance(queue) {
   const mutated = new Map();
   const vitest = await createVitest(
@@ -93,7 +120,9 @@ async function runInstance(queue) {
     },
   );
   await vitest.standalone();
-  const [tried, caught] = [[], new Set()];
+  /** @type {Mutant[]} */
+  const tried = [];
+  const caught = new Set();
   for (let mutant = queue.shift(); mutant; mutant = queue.shift()) {
     const { isCaught, reason } = await tryMutant(vitest, mutated, mutant);
     tried.push(mutant);

@@ -11,6 +11,7 @@ import { useRecentNode } from './node.mjs';
 const output = new URL('../', import.meta.url).href;
 const sources = new URL('../../', output).href;
 
+/** @type {import('node:module').ResolveHookSync} */
 function resolve(specifier, context, next) {
   if (!specifier.startsWith('@atoll/')) return next(specifier, context);
   const found = next(specifier, { ...context, conditions: ['atoll-source', ...context.conditions] });

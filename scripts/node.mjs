@@ -22,7 +22,8 @@ export const withSlashes = (path) => path.split(sep).join('/');
 const isWindows = process.platform === 'win32';
 const parentCheckMillis = 100;
 
-const [major, minor] = process.versions.node.split('.').map(Number);
+const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+/** @type {(major: number, minor: number) => boolean} */
 const isAtLeast = (wantedMajor, wantedMinor) =>
   major > wantedMajor || (major === wantedMajor && minor >= wantedMinor);
 
@@ -67,30 +68,39 @@ export function endWithParent() {
     if (process.ppid === parent && isRunning(script)) return;
     clearInterval(timer);
     // On Windows, a real signal would end this process without its handlers.
-    if (!process.emit('SIGTERM', 'SIGTERM', 15)) process.exit(128 + 15);
+    if (!(/** @type {NodeJS.EventEmitter} */ (process).emit('SIGTERM', 'SIGTERM', 15)))
+      process.exit(128 + 15);
   }, parentCheckMillis).unref();
 }
 
+/** @param {number} pid */
 function isRunning(pid) {
   try {
     return process.kill(pid, 0);
   } catch (error) {
-    return error.code !== 'ESRCH';
+    return /** @type {NodeJS.ErrnoException} */ (error).code !== 'ESRCH';
   }
 }
 
-/** Runs a module of this repository as if Node had been started with it, and with source maps. */
+/**
+ * Runs a module of this repository as if Node had been started with it, and with source maps.
+ *
+ * @param {string} program
+ * @param {readonly string[]} args
+ */
 export async function runInThisProcess(program, args) {
   // A module compares this path with its own, in which Node has resolved links.
-  process.argv.splice(1, Infinity, realpathSync(join(root, program)), ...args);
+  const path = realpathSync(join(root, program));
+  process.argv.splice(1, Infinity, path, ...args);
   process.setSourceMapsEnabled(true);
-  await import(pathToFileURL(process.argv[1]).href);
+  await import(pathToFileURL(path).href);
 }
 
 /**
  * The program and the arguments that run npm. On Windows, `npm` is a batch file, which Node starts only
  * through a shell.
  *
+ * @param {string[]} args
  * @returns {[string, string[]]}
  */
 export function npmCommand(args) {
@@ -100,6 +110,13 @@ export function npmCommand(args) {
   return isWindows ? [process.execPath, [besideNode, ...args]] : ['npm', args];
 }
 
+/** @typedef {{ cwd?: string, env?: NodeJS.ProcessEnv }} ChildOptions */
+
+/**
+ * @param {string} program
+ * @param {readonly string[]} args
+ * @param {ChildOptions} [options]
+ */
 function startChild(program, args, { cwd, env } = {}) {
   const ATOLL_PARENT_PID = String(process.pid);
   return spawn(program, args, { cwd, stdio: 'inherit', env: { ...process.env, ...env, ATOLL_PARENT_PID } });
@@ -108,6 +125,11 @@ function startChild(program, args, { cwd, env } = {}) {
 /**
  * Runs a program in this terminal, and returns its exit code. If it calls `useRecentNode`, it ends with this
  * process.
+ *
+ * @param {string} program
+ * @param {readonly string[]} args
+ * @param {ChildOptions} [options]
+ * @returns {Promise<number>}
  */
 export async function runChild(program, args, options) {
   const [code] = await once(startChild(program, args, options), 'exit');
@@ -117,14 +139,22 @@ export async function runChild(program, args, options) {
 /**
  * Builds if sources have changed, and returns whether it succeeded. The build has a process of its own,
  * because the bundler keeps its memory and its signal handlers.
+ *
+ * @param {string[]} options
  */
 export async function buildInChild(...options) {
   return (await runChild(process.execPath, ['scripts/run.mjs', 'build', ...options], { cwd: root })) === 0;
 }
 
-/** Runs a program as a child, passes signals on to it, and ends as it does. Never returns. */
+/**
+ * Runs a program as a child, passes signals on to it, and ends as it does. Never returns.
+ *
+ * @param {string} program
+ * @param {readonly string[]} args
+ */
 async function runInstead(program, args) {
   const child = startChild(program, args);
+  /** @type {NodeJS.Signals[]} */
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
   // A terminal sends Ctrl-C to the whole process group, the child included: passed on, it would count twice.
   for (const signal of signals) {

@@ -9,9 +9,14 @@ import {
 import { findStackPrograms } from '../libs/devstack/programs/stack-programs.js';
 import { root } from './node.mjs';
 
-/** `npm test` needs none of them. */
+/**
+ * `npm test` needs none of them.
+ *
+ * @type {import('../libs/devstack/programs/programs.js').ProgramName[]}
+ */
 const onlyForSomeTests = ['go', 'python', 'prometheus', 'promtool', 'nginx', 'chromium', 'helm', 'strace'];
 
+/** @param {string} server */
 const isExternal = (server) =>
   Object.keys(process.env).some((name) => name.startsWith(`ATOLL_DEV_${server}_`));
 
@@ -37,6 +42,7 @@ export async function hasPrograms({ forAllTests = false } = {}) {
   return true;
 }
 
+/** @type {(program: string, ...args: string[]) => boolean} */
 const succeeds = (program, ...args) => spawnSync(program, args, { cwd: root, stdio: 'ignore' }).status === 0;
 
 /**

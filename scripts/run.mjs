@@ -26,7 +26,13 @@ async function buildBoard() {
   return (await runChild(...npmCommand(['run', '--silent', 'build']), { cwd: 'examples/board' })) === 0;
 }
 
-/** `run` is a module with its first arguments. It runs in this process, after the steps in `first`. */
+/** @typedef {{ run: string, first?: (() => Promise<boolean>)[], env?: Record<string, string> }} Script */
+
+/**
+ * `run` is a module with its first arguments. It runs in this process, after the steps in `first`.
+ *
+ * @type {Record<string, Script>}
+ */
 const scripts = {
   start: { run: `${cli} tour`, first: [buildPrograms] },
   'start:dev': { run: `${cli} nest`, first: [findServers, buildPrograms] },
@@ -73,6 +79,10 @@ Postgres, Java and Maven.
 `;
 }
 
+/**
+ * @param {Script} script
+ * @param {readonly string[]} args
+ */
 async function runScript({ run, first = [], env }, args) {
   // A killed npm cannot pass a signal on.
   if (process.env.npm_lifecycle_event !== undefined) endWithParent();
@@ -84,13 +94,14 @@ async function runScript({ run, first = [], env }, args) {
     process.exitCode = 1;
     return;
   }
-  const [program, ...firstArgs] = run.split(' ');
+  const [program = '', ...firstArgs] = run.split(' ');
   await runInThisProcess(program, [...firstArgs, ...args]);
 }
 
 const [name = '--help', ...args] = process.argv.slice(2);
+const script = new Map(Object.entries(scripts)).get(name);
 if (name === '--help') process.stdout.write(help());
-else if (Object.keys(scripts).includes(name)) await runScript(scripts[name], args);
+else if (script !== undefined) await runScript(script, args);
 else {
   process.stderr.write(`There is no script "${name}".\n${help()}`);
   process.exitCode = 2;

@@ -36,7 +36,11 @@ const namedParts = [
   'nest-versions',
 ];
 
-/** The drills in two halves. */
+/**
+ * The drills in two halves.
+ *
+ * @param {number} half
+ */
 function drills(half) {
   const files = globSync('drills/*.ts', { cwd: root }).map(withSlashes).sort();
   const chosen = files.filter((_file, index) => index % 2 === half);
@@ -68,11 +72,19 @@ export const commandParts = {
 /** The parts of `npm run test:long`. Each takes at most 30 minutes on two cores. */
 export const longParts = [...suites, ...namedParts, ...Object.keys(commandParts)];
 
-/** `test`, `gate` or `long`. The examples have their own `npm test`, so their files have no suffix. */
+/**
+ * `test`, `gate` or `long`. The examples have their own `npm test`, so their files have no suffix.
+ *
+ * @param {string} file
+ */
 function tierOf(file) {
   return file.startsWith('examples/') ? 'long' : (/\.(gate|long)\.spec\.ts$/.exec(file)?.[1] ?? 'test');
 }
 
+/**
+ * @param {string} file
+ * @param {string} suite
+ */
 function partOf(file, suite) {
   const names = file.startsWith('test/')
     ? file.split('/').map((name) => name.replace(/\.(gate|long)\..*/, ''))
@@ -87,7 +99,7 @@ function partOf(file, suite) {
  * @returns {string[]} keys of the result of `findUnmetNeeds`
  */
 export function needsOf(file) {
-  return /^\/\/ @needs (.+)/.exec(readFileSync(join(root, file), 'utf8'))?.[1].split(' ') ?? [];
+  return /^\/\/ @needs (.+)/.exec(readFileSync(join(root, file), 'utf8'))?.[1]?.split(' ') ?? [];
 }
 
 /**

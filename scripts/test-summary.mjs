@@ -1,15 +1,34 @@
 /** The last lines of a test run. */
 
+/** @typedef {{ file: string, why: string }} LeftOut */
+/** @typedef {{ file: string, seconds: number }} FileTime */
+
+/**
+ * @typedef {object} Totals
+ * @property {number} passed
+ * @property {{ test: string, why: string }[]} failed
+ * @property {LeftOut[]} skipped one entry per test
+ * @property {LeftOut[]} [notRun] one entry per file
+ * @property {FileTime[]} [times]
+ */
+
+/** @typedef {Totals & { name: string, seconds: number }} SuiteResult */
+
 /** Hundreds of files take less than this. They share one line. */
 const listedSecondsMin = 3;
 
+/** @param {Totals} totals */
 function countsOf({ passed, failed, skipped, notRun = [] }) {
   const counts = `${passed} passed, ${failed.length} failed, ${skipped.length} skipped`;
   if (notRun.length === 0) return counts;
   return `${counts}, ${notRun.length} ${notRun.length === 1 ? 'file' : 'files'} not run`;
 }
 
-/** The files that this machine cannot run, and below them what to install. */
+/**
+ * The files that this machine cannot run, and below them what to install.
+ *
+ * @param {readonly LeftOut[]} notRun
+ */
 function describeNotRun(notRun) {
   return [...Map.groupBy(notRun, ({ why }) => why)].flatMap(([why, files]) => [
     'not run:',
@@ -18,7 +37,11 @@ function describeNotRun(notRun) {
   ]);
 }
 
-/** Names each reason once, and below it the files with the tests that it concerns. */
+/**
+ * Names each reason once, and below it the files with the tests that it concerns.
+ *
+ * @param {readonly LeftOut[]} skipped
+ */
 function describeSkipped(skipped) {
   return [...Map.groupBy(skipped, ({ why }) => why)].flatMap(([why, tests]) => [
     `skipped: ${why.replaceAll('\n', '\n  ')}`,
@@ -26,9 +49,14 @@ function describeSkipped(skipped) {
   ]);
 }
 
-/** The files, the slowest first. */
+/**
+ * The files, the slowest first.
+ *
+ * @param {readonly FileTime[]} times
+ */
 function describeTimes(times) {
   if (times.length === 0) return [];
+  /** @type {(seconds: number, label: string) => string} */
   const line = (seconds, label) => `${seconds.toFixed(0).padStart(5)} s  ${label}`;
   const slow = times.filter(({ seconds }) => seconds >= listedSecondsMin);
   const fast = times.filter(({ seconds }) => seconds < listedSecondsMin);
@@ -44,8 +72,7 @@ function describeTimes(times) {
  * The time per file, one line per suite, then the skipped and the failed tests. The last line is
  * `N passed, N failed, N skipped`, followed by the number of files that were not run, if there are any.
  *
- * @param results by suite: `name`, `seconds`, the number `passed`, and lists of `failed` ({ test, why }),
- *   `skipped` and `notRun` ({ file, why }), and `times` ({ file, seconds })
+ * @param {readonly SuiteResult[]} results
  * @returns {{ text: string, hasPassed: boolean }} A run with a skipped test has not passed.
  */
 export function summarize(results) {

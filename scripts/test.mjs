@@ -19,18 +19,32 @@ import { findUnmetNeeds, hasPrograms } from './programs.mjs';
 import { commandParts, longParts, needsOf, selectTests } from './test-suites.mjs';
 import { summarize } from './test-summary.mjs';
 
+/** @import { SuiteResult, Totals } from './test-summary.mjs' */
+
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
+/** @returns {Totals} */
 const noTotals = () => ({ passed: 0, failed: [], skipped: [] });
 
 function listTestFiles() {
   const args = [vitest, 'list', '--filesOnly', '--json'];
+  /** @type {{ projectName: string, file: string }[]} */
   const listed = JSON.parse(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }));
   return listed.map(({ projectName, file }) => ({ projectName, file: withSlashes(relative(root, file)) }));
 }
 
-/** @returns the exit code */
-const run = ([program, ...args], env) => runChild(program, args, { cwd: root, env });
+/**
+ * @param {readonly string[]} command
+ * @param {NodeJS.ProcessEnv} [env]
+ * @returns the exit code
+ */
+const run = ([program = '', ...args], env) => runChild(program, args, { cwd: root, env });
 
+/**
+ * @param {string} suite
+ * @param {readonly string[]} files
+ * @param {'short' | 'full'} size
+ * @returns {Promise<Totals>}
+ */
 async function runVitest(suite, files, size) {
   const why = suite === 'containers' ? await whyNoDocker() : undefined;
   if (why !== undefined) return { ...noTotals(), skipped: files.map((file) => ({ file, why })) };
@@ -47,6 +61,7 @@ async function runVitest(suite, files, size) {
     `--reporter=${join(root, 'scripts', 'totals-reporter.mjs')}`,
   ];
   const code = await run(command, { ATOLL_TOTALS_FILE: totalsFile, ATOLL_SCENARIOS: size });
+  /** @type {Totals} */
   const totals = await readFile(totalsFile, 'utf8').then(JSON.parse, noTotals);
   await rm(scratch, { recursive: true, force: true });
   if (code !== 0 && totals.failed.length === 0)
@@ -58,24 +73,39 @@ async function runVitest(suite, files, size) {
   };
 }
 
-/** A command counts as one test. */
+/**
+ * A command counts as one test.
+ *
+ * @param {string} name
+ * @param {readonly string[]} command
+ */
 async function runCommand(name, command) {
   const code = await run(command);
   const why = `${command.join(' ')} ended with code ${code}`;
   return { ...noTotals(), ...(code === 0 ? { passed: 1 } : { failed: [{ test: name, why }] }) };
 }
 
+/**
+ * @param {string} name
+ * @param {() => Promise<Totals>} work
+ */
 async function timed(name, work) {
   process.stdout.write(`\n== ${name}\n`);
   const startedAt = performance.now();
   return { ...(await work()), name, seconds: (performance.now() - startedAt) / 1000 };
 }
 
+/**
+ * @param {readonly string[]} selections
+ * @param {Record<string, string | undefined>} unmet
+ * @returns {Promise<SuiteResult[]>}
+ */
 async function runSelections(selections, unmet) {
   const why = await buildIfNeeded().catch((error) => error.message);
   if (why !== undefined)
     return [{ ...noTotals(), name: 'build', seconds: 0, failed: [{ test: 'build', why }] }];
   const listed = listTestFiles();
+  /** @param {string} file */
   const whyNotRun = (file) =>
     needsOf(file)
       .map((need) => unmet[need])
@@ -88,7 +118,7 @@ async function runSelections(selections, unmet) {
     for (const { suite, files: selected } of selectTests(listed, selection)) {
       const name = isLong && selection !== suite ? `${selection}, ${suite}` : suite;
       const planned = selected.map((file) => ({ file, why: whyNotRun(file) }));
-      const notRun = planned.filter(({ why }) => why !== undefined);
+      const notRun = planned.flatMap(({ file, why }) => (why === undefined ? [] : [{ file, why }]));
       const files = planned.filter(({ why }) => why === undefined).map(({ file }) => file);
       const work = () => runVitest(suite, files, isLong ? 'full' : 'short');
       const result = files.length > 0 ? await timed(name, work) : { ...noTotals(), name, seconds: 0 };
@@ -98,7 +128,10 @@ async function runSelections(selections, unmet) {
   return results;
 }
 
-/** @returns the `selections`, or the `error` in the arguments */
+/**
+ * @param {readonly string[]} args
+ * @returns the `selections`, or the `error` in the arguments
+ */
 function parseArguments([option, ...parts]) {
   if (option === undefined) return { selections: ['test'] };
   if (option === '--gate' && parts.length === 0) return { selections: ['gate'] };

@@ -5,42 +5,60 @@
  */
 import { writeFileSync } from 'node:fs';
 
+/** @import { TestCase, TestModule } from 'vitest/node' */
+
 /**
  * The first line of the error. Of a property also the second one, which has the seed that reproduces the
  * failure.
+ *
+ * @param {readonly { message?: string }[]} errors
  */
 function reasonOf([error]) {
   const [first, second] = error?.message?.split('\n', 2) ?? [];
   return second?.startsWith('{ seed:') ? `${first} ${second}` : first || 'no reason given';
 }
 
-/** The time in which a file occupies its worker, with its imports and hooks. */
+/**
+ * The time in which a file occupies its worker, with its imports and hooks.
+ *
+ * @param {TestModule} module
+ */
 function timeOf(module) {
   const { prepareDuration, collectDuration, duration } = module.diagnostic();
   return { file: module.relativeModuleId, seconds: (prepareDuration + collectDuration + duration) / 1000 };
 }
 
-/** Vitest reports the tests that the filter of tags leaves out as skipped. */
+/**
+ * Vitest reports the tests that the filter of tags leaves out as skipped.
+ *
+ * @param {TestCase} test
+ */
 const isSelected = ({ tags }) => process.env.ATOLL_SCENARIOS === 'full' || !tags.includes('long');
 
 export default class TotalsReporter {
+  /**
+   * @param {readonly TestModule[]} modules
+   * @param {readonly { message?: string }[]} unhandledErrors
+   */
   onTestRunEnd(modules, unhandledErrors) {
     const failed = unhandledErrors.map((error) => ({ test: 'outside any test', why: reasonOf([error]) }));
     const skipped = [];
     let passed = 0;
     for (const module of modules) {
       const tests = [...module.children.allTests()].filter(isSelected);
+      /** @param {TestCase} test */
       const nameOf = (test) => `${module.relativeModuleId} > ${test.fullName}`;
       for (const test of tests) {
-        const { state, note, errors } = test.result();
-        if (state === 'passed') passed += 1;
-        else if (state === 'failed') failed.push({ test: nameOf(test), why: reasonOf(errors) });
+        const result = test.result();
+        const note = result.state === 'skipped' ? result.note : undefined;
+        if (result.state === 'passed') passed += 1;
+        else if (result.state === 'failed') failed.push({ test: nameOf(test), why: reasonOf(result.errors) });
         else skipped.push({ file: module.relativeModuleId, why: note ?? 'no reason given' });
       }
       const failedOutsideTests = !module.ok() && !tests.some((test) => test.result().state === 'failed');
       if (failedOutsideTests) failed.push({ test: module.relativeModuleId, why: reasonOf(module.errors()) });
     }
     const totals = { passed, failed, skipped, times: modules.map(timeOf) };
-    writeFileSync(process.env.ATOLL_TOTALS_FILE, JSON.stringify(totals));
+    writeFileSync(/** @type {string} */ (process.env.ATOLL_TOTALS_FILE), JSON.stringify(totals));
   }
 }

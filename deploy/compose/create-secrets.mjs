@@ -14,6 +14,7 @@ const regions = ['us', 'eu', 'ap'];
 /** The users that the images run as. Prometheus runs as `nobody`. */
 const userIds = { root: 0, atoll: 990, postgres: 999, nobody: 65534 };
 
+/** @type {<T>(valueOf: (region: string) => T) => Record<string, T>} */
 const byRegion = (valueOf) => Object.fromEntries(regions.map((region) => [region, valueOf(region)]));
 
 function createSecrets() {
@@ -34,7 +35,13 @@ function createKeyPair() {
   };
 }
 
-/** Writes the file atomically. Only its owner can read it. */
+/**
+ * Writes the file atomically. Only its owner can read it.
+ *
+ * @param {string} path
+ * @param {number} userId
+ * @param {string} text
+ */
 function writeSecret(path, userId, text) {
   const temporary = `${path}.new`;
   writeFileSync(temporary, text, { mode: 0o400, flush: true });

@@ -30,10 +30,18 @@ async function cruise(): Promise<string[]> {
 }
 
 async function lint(): Promise<string[]> {
-  const report = await output(tool('oxlint', 'bin', 'oxlint'), ['--format', 'json', 'libs']);
+  const report = await output(tool('oxlint', 'bin', 'oxlint'), ['--format', 'json', 'libs', 'scripts']);
   const { diagnostics } = JSON.parse(report) as { diagnostics: { filename: string; code?: string }[] };
   // The code is `plugin(rule)`.
   return diagnostics.map(({ filename, code }) => `${filename}: ${code?.replace(/^.*\((.*)\)$/, '$1')}`);
+}
+
+async function checkTypes(): Promise<string> {
+  const compiler = tool('typescript-7', 'bin', 'tsc');
+  const reports = [join('libs', 'core'), 'scripts'].map((project) =>
+    output(compiler, ['-p', project, '--pretty', 'false']),
+  );
+  return (await Promise.all(reports)).join('');
 }
 
 let violations: string[];
@@ -41,11 +49,7 @@ let typeErrors: string;
 let reported: string[];
 
 beforeAll(async () => {
-  [violations, typeErrors, reported] = await Promise.all([
-    cruise(),
-    output(tool('typescript-7', 'bin', 'tsc'), ['-p', join('libs', 'core'), '--pretty', 'false']),
-    lint(),
-  ]);
+  [violations, typeErrors, reported] = await Promise.all([cruise(), checkTypes(), lint()]);
 });
 
 describe('folder rules', () => {
@@ -85,6 +89,13 @@ describe('types', () => {
   it('include undefined for an element of an array', () => {
     expect(typeErrors).toMatch(/reads-without-a-check\.ts.*TS2322/);
   });
+
+  it.each([
+    ['scripts/passes-a-number.mjs', 'TS2345'],
+    ['scripts/has-no-types.mjs', 'TS7006'],
+  ])('of JavaScript are checked: %s has the error %s', (file, code) => {
+    expect(typeErrors).toMatch(new RegExp(`${file}.*${code}`));
+  });
 });
 
 describe('lint', () => {
@@ -111,6 +122,8 @@ describe('lint', () => {
     ['libs/engine/reads-entity-events.ts', 'no-restricted-syntax'],
     ['libs/engine/reads-a-stream.ts', 'no-restricted-syntax'],
     ['libs/engine/takes-the-event-store.ts', 'no-restricted-syntax'],
+    ['scripts/forgets-a-promise.mjs', 'no-floating-promises'],
+    ['scripts/turns-off-types.mjs', 'no-warning-comments'],
     ['libs/engine/says-later.ts', 'no-warning-comments'],
     ['libs/engine/has-a-wide-comment.ts', 'max-len'],
   ])('reports %s as %s', (file, rule) => {

@@ -7,16 +7,35 @@ import { yCollab } from 'y-codemirror.next';
 import { connectLive } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
 
-const parameters = new URLSearchParams(location.search);
-const live = connectLive({ url: '/live', user: parameters.get('user') });
+/** @import { Live, Subscribable } from '@atoll/client/live' */
+/** @import schema from './schema.js' */
 
+const parameters = new URLSearchParams(location.search);
+/** @param {string} name */
+const parameter = (name) => parameters.get(name) ?? '';
+/** @type {Live<typeof schema>} */
+const live = connectLive({ url: '/live', user: parameter('user') });
+
+/**
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @template {object} Properties
+ * @param {Tag} tag
+ * @param {Properties} properties
+ */
 function append(tag, properties) {
   return document.body.appendChild(Object.assign(document.createElement(tag), properties));
 }
 
-/** Shows what `describe` makes of each snapshot, as JSON. `screens` has all that the tab has shown. */
+/**
+ * Shows what `describe` makes of each snapshot, as JSON. `screens` has all that the tab has shown.
+ *
+ * @template T
+ * @param {string} id
+ * @param {Subscribable<T>} source
+ * @param {(snapshot: T) => unknown} describe
+ */
 function show(id, source, describe) {
-  const output = append('output', { id, screens: [] });
+  const output = append('output', { id, screens: /** @type {unknown[]} */ ([]) });
   const render = () => {
     const screen = describe(source.current());
     output.screens.push(screen);
@@ -27,7 +46,8 @@ function show(id, source, describe) {
 }
 
 if (parameters.has('cart')) {
-  const cart = live.cart(parameters.get('cart'));
+  const cart = live.cart(parameter('cart'));
+  /** @type {(textContent: string, operation: Parameters<typeof cart.change>[0]) => void} */
   const button = (textContent, operation) =>
     append('button', { id: textContent, textContent, onclick: () => cart.change(operation) });
   button('Add tea', { field: 'teas', op: 'increment', by: 1 });
@@ -42,7 +62,7 @@ if (parameters.has('cart')) {
 }
 
 if (parameters.has('account')) {
-  const account = live.account(parameters.get('account'));
+  const account = live.account(parameter('account'));
   const city = append('input', { id: 'city', value: 'Rome' });
   const onclick = () => account.change({ field: 'city', op: 'set', value: city.value });
   append('button', { id: 'Move', textContent: 'Move', onclick });
@@ -57,28 +77,28 @@ for (const list of parameters.getAll('list')) {
 }
 
 if (parameters.has('note')) {
+  /** @type {import('yjs').Text | undefined} */
   let bound;
+  /** @type {EditorView} */
   let editor;
-  show(
-    'note',
-    liveText(live.note(parameters.get('note')), 'body'),
-    ({ text, state, pending, rejections }) => {
-      if (text !== bound) {
-        bound = text;
-        editor?.destroy();
-        editor = new EditorView({
-          doc: text.toString(),
-          extensions: [yCollab(text, null)],
-          parent: document.body,
-        });
-      }
-      return { state, pending, rejections: rejections.length };
+  show('note', liveText(live.note(parameter('note')), 'body'), ({ text, state, pending, rejections }) => {
+    if (text !== bound) {
+      bound = text;
+      editor?.destroy();
+      editor = new EditorView({
+        doc: text.toString(),
+        extensions: [yCollab(text, null)],
+        parent: document.body,
+      });
+    }
+    return { state, pending, rejections: rejections.length };
+  });
+  Object.assign(window, {
+    // The editor has elements only for the visible part of its text.
+    editorText: () => editor.state.doc.toString(),
+    focusEnd() {
+      editor.dispatch({ selection: { anchor: editor.state.doc.length } });
+      editor.focus();
     },
-  );
-  // The editor has elements only for the visible part of its text.
-  window.editorText = () => editor.state.doc.toString();
-  window.focusEnd = () => {
-    editor.dispatch({ selection: { anchor: editor.state.doc.length } });
-    editor.focus();
-  };
+  });
 }

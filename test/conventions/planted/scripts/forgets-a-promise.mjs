@@ -1,0 +1,3 @@
+import { rm } from 'node:fs/promises';
+
+rm('dist');

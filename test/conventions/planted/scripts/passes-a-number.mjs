@@ -1,0 +1,3 @@
+import { join } from 'node:path';
+
+export const path = join('shards', 1);
