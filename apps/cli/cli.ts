@@ -12,6 +12,7 @@ import { addRegionCommands } from './commands/region.js';
 import { addStatusCommand } from './commands/status.js';
 import { addTraceCommand } from './commands/trace.js';
 import { addTypeCommands } from './commands/type.js';
+import { addUpgradeCommands } from './commands/upgrade.js';
 import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
 import { addConsoleCommand } from './console/console-command.js';
@@ -95,6 +96,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
   addRegionCommands(cli, invocation);
   addEscrowCommands(cli, invocation);
   addTypeCommands(cli, invocation);
+  addUpgradeCommands(cli, invocation);
   addLinkCommands(cli, invocation);
   addTraceCommand(cli, invocation);
   addWatchCommand(cli, invocation);

@@ -383,6 +383,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     PublishType: all('after', 'dryRun'),
     DrainEscrow: all('after', 'dryRun'),
     ResumeEscrow: all('dryRun'),
+    FinishUpgrade: all('dryRun'),
     RevokeEscrow: all('after', 'dryRun'),
     Repair: { ...all('entity', 'from', 'dryRun'), ...none('events') },
     EraseEntity: all('dryRun'),

@@ -236,6 +236,7 @@ describe('the keys under which fields are stored', () => {
     RemoveRegion: [{ body: { region: 'eu' } }],
     DrainEscrow: [{ body: { to: 'eu' } }, { body: { to: 'us' } }],
     ResumeEscrow: [{ body: {} }],
+    FinishUpgrade: [{ body: {} }],
     RevokeEscrow: [{ body: { from: 'eu', databaseIsDestroyed: true } }],
     CreateBarrier: [{}],
     AwaitBarrier: [{ path: { token: barrier } }],

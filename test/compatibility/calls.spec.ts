@@ -167,7 +167,7 @@ it('has the API of its protocol version', async () => {
   expect(await api.produce(), advice.changed).toEqual(await api.read());
 });
 
-describe.for(compatibleVersions)('beside protocol version %i, this build', (version) => {
+describe.for(compatibleVersions)('beside protocol version %s, this build', (version) => {
   it('reads each message', async () => {
     const [{ proto, json }, own] = [await messages.read(version), await messages.produce()];
     await expectReadable(() => {
@@ -192,7 +192,7 @@ describe.for(compatibleVersions)('beside protocol version %i, this build', (vers
   });
 });
 
-describe.for(allVersions)('of protocol version %i, this build', (version) => {
+describe.for(allVersions)('of protocol version %s, this build', (version) => {
   it('accepts what a region has signed about its database', async () => {
     const { renewals, replacementRecord } = await signed.read(version);
     const signing = { ...authOf('eu'), hashing };

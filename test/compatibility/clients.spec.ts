@@ -163,7 +163,7 @@ it('a browser stores and sends the forms of its protocol version', async () => {
   expect(shapeOf(await browser.produce()), advice.changed).toEqual(shapeOf(await browser.read()));
 });
 
-describe.for(allVersions)('of protocol version %i, this build', (version) => {
+describe.for(allVersions)('of protocol version %s, this build', (version) => {
   it('saves each change in the stored queue of a browser once', async () => {
     const { requests, records, value } = withCurrentKeys(await browser.read(version));
     const { atoll, service } = await startService(onlyItems);

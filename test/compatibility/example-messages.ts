@@ -233,6 +233,7 @@ export const responses: {
   },
   database: {
     kind: 'database',
+    protocol: { inUse: 2, isSwitched: true, version: 3, hasOlderProcess: true },
     isStopped: true,
     isJoining: true,
     isChecking: true,

@@ -1,28 +1,32 @@
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { ownProtocol } from '@atoll/engine/ports/own-protocol.js';
 import { repositoryRoot } from '../paths.js';
 
-/** Stored data of all these versions stays readable. */
-export const allVersions = Array.from({ length: ownProtocol.version }, (_, index) => index + 1);
+const fixturesFolder = join(repositoryRoot, 'test/compatibility/fixtures');
+
+/**
+ * The recorded formats, the oldest first. Stored data of all of them stays readable. A name is a protocol
+ * version, with a letter for each later recording in that version: `1`, `2`, `2b`.
+ */
+export const allVersions: readonly string[] = readdirSync(fixturesFolder)
+  .flatMap((folder) => /^protocol-(\d+[a-z]?)$/.exec(folder)?.[1] ?? [])
+  .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 /** Processes of these versions can run beside this build. */
-export const compatibleVersions = allVersions.filter((version) => version >= ownProtocol.oldest);
+export const compatibleVersions = allVersions.filter((version) => parseInt(version) >= ownProtocol.oldest);
 
 const recipe = 'See "Frozen formats" in CONTRIBUTING.md';
 
 /** What a failing test tells its reader. */
 export const advice = {
-  changed: `This format differs from the fixture of protocol version ${ownProtocol.version}. Undo the change, or raise ownProtocol.version and run "npm run record-formats". ${recipe}`,
+  changed: `This format differs from its newest fixture. Undo the change, or record a further fixture. ${recipe}`,
   unreadable: `This build does not read what a recorded version has written. Keep reading the earlier format, and do not edit the fixture. ${recipe}`,
   removed: `Clients of a recorded version use these. Keep them, and add new ones beside them. ${recipe}`,
   edited: `A recorded migration was edited, so existing databases would be rejected. Undo that, and add a step to migrations.ts. ${recipe}`,
 };
 
-/** Relative to the repository. */
-export const folderOf = (version: number): string => `test/compatibility/fixtures/protocol-${version}`;
-
-/** One JSON file for each protocol version. */
+/** One JSON file for each version that has changed a format. */
 export class Fixture<T> {
   /** @param produce what this build writes */
   constructor(
@@ -30,22 +34,33 @@ export class Fixture<T> {
     readonly produce: () => T | Promise<T>,
   ) {}
 
+  /** The versions that have a file of their own. */
+  get versions(): readonly string[] {
+    return allVersions.filter((version) => existsSync(this.pathOf(version)));
+  }
+
   /**
-   * With `npm run record-formats`, it first writes a missing file of the current version. It never replaces
-   * one.
+   * Reads the last file up to a version. With `npm run record-formats`, it first fills that file if it is
+   * empty.
    */
-  async read(version = ownProtocol.version): Promise<T> {
-    const path = join(repositoryRoot, folderOf(version), this.file);
+  async read(version = allVersions.at(-1)!): Promise<T> {
+    const recorded = this.versions.findLast(
+      (one) => allVersions.indexOf(one) <= allVersions.indexOf(version),
+    );
+    if (recorded === undefined) throw new Error(`${this.pathOf(version)} is missing. ${recipe}`);
+    const path = this.pathOf(recorded);
     const isCompressed = path.endsWith('.gz');
-    if (!existsSync(path)) {
-      if (version !== ownProtocol.version || process.env.ATOLL_RECORD_FORMATS !== '1')
-        throw new Error(`${path} is missing: run "npm run record-formats" with that version. ${recipe}`);
+    if (statSync(path).size === 0) {
+      if (process.env.ATOLL_RECORD_FORMATS !== '1') throw new Error(`${path} is empty. ${recipe}`);
       const text = `${JSON.stringify(await this.produce(), null, 1)}\n`;
-      mkdirSync(dirname(path), { recursive: true });
       writeFileSync(path, isCompressed ? gzipSync(text) : text);
     }
     const bytes = readFileSync(path);
     return JSON.parse((isCompressed ? gunzipSync(bytes) : bytes).toString()) as T;
+  }
+
+  private pathOf(version: string): string {
+    return join(fixturesFolder, `protocol-${version}`, this.file);
   }
 }
 

@@ -131,7 +131,7 @@ it('has the HTTP API and the shared requests of its protocol version', async () 
   expect(ownRequests(), advice.changed).toEqual((await shared.read()).requests);
 });
 
-describe.for(allVersions)('of protocol version %i, this build', (version) => {
+describe.for(allVersions)('of protocol version %s, this build', (version) => {
   it('keeps the routes, headers and fields of the HTTP API', async () => {
     const own = new Set(await api.produce());
     const missing = (await api.read(version)).filter((line) => !own.has(line));

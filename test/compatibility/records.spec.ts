@@ -99,7 +99,7 @@ const kafka = new Fixture('kafka-and-tokens.json', async () => {
 });
 
 /** Starts only ap, with the Kafka records of a version. */
-async function startWithRecords(version?: number): Promise<MemoryWorld> {
+async function startWithRecords(version?: string): Promise<MemoryWorld> {
   const { atMillis, records } = await kafka.read(version);
   const world = await startWithout('us', 'eu');
   await world.clock.advance(atMillis - settleMillis);
@@ -110,7 +110,7 @@ async function startWithRecords(version?: number): Promise<MemoryWorld> {
 }
 
 /** What ap responds in a verification. Regions compare the digests only if their `rules` are equal. */
-async function digestsOf(version?: number) {
+async function digestsOf(version?: string) {
   const world = await startWithRecords(version);
   const { handlers } = world.region('ap');
   const ask = async (request: Parameters<typeof encodeRequest>[0]) =>
@@ -228,7 +228,7 @@ describe('this build', () => {
   });
 });
 
-it.for(compatibleVersions)('hashes entities and indexes as protocol version %i does', async (version) => {
+it.for(compatibleVersions)('hashes entities and indexes as protocol version %s does', async (version) => {
   const [recorded, own] = [await hashes.read(version), await digestsOf(version)];
   expect(indexHashes(), advice.unreadable).toEqual(expect.arrayContaining(recorded.indexes));
   // Another stored format has other rules.
@@ -236,7 +236,7 @@ it.for(compatibleVersions)('hashes entities and indexes as protocol version %i d
     expect({ ...own, indexes: recorded.indexes }, advice.unreadable).toMatchObject(recorded);
 });
 
-describe.for(allVersions)('of protocol version %i, this build', (version) => {
+describe.for(allVersions)('of protocol version %s, this build', (version) => {
   it('keeps each migration unchanged', async () => {
     const [recorded, own] = [await stored.read(version), await stored.produce()];
     expect(own.steps.slice(0, recorded.steps.length), advice.edited).toEqual(recorded.steps);

@@ -153,7 +153,7 @@ const services = new Fixture('services.json', async () => ({
 }));
 
 it.for(allVersions)(
-  'identifies requests and sessions as a service of protocol version %i',
+  'identifies requests and sessions as a service of protocol version %s',
   async (version) => {
     expect(await services.produce(), advice.unreadable).toMatchObject(await services.read(version));
   },

@@ -1,7 +1,8 @@
 /**
- * `node scripts/run.mjs test:upgrade [REF] [--rate N]`: starts regions of an earlier commit, and replaces
- * each process by this build, under a load of N requests per second.
+ * `node scripts/run.mjs test:upgrade [REF] [--rate N]`: starts regions of the released commit, or of REF. Under a
+ * load of N requests per second, it upgrades a region, rolls it back, upgrades all regions, and makes the switch.
  */
+import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,14 +10,21 @@ import { parseArgs } from 'node:util';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { loadSchema } from '@atoll/cli/dev/schema.js';
 import { withProgress } from '@atoll/cli/terminal/progress.js';
-import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
+import {
+  awaitConvergence,
+  createRegionClient,
+  findProblems,
+  finishUpgrade,
+  readTopology,
+  type RegionClient,
+} from '@atoll/client/admin';
 import { messageOf } from '@atoll/core/errors.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/system/directories.js';
 import { startRegions, type ServerRegions } from '@atoll/devstack/regions/start-regions.js';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { rehearse, type DrillReport, type Operation } from '@atoll/testing';
 import { until } from '../integration/until.js';
-import { buildCommit, defaultRef } from './earlier-build.js';
+import { buildCommit, releasedCommit } from './earlier-build.js';
 import { like, writeEachField } from './example-data.js';
 import { regions } from './keys.js';
 import type schema from './schema.js';
@@ -109,16 +117,38 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
     await running.replace(name, program);
     await untilHealthy(admins);
   };
+  const finish = () => finishUpgrade(admins[0]!, { dryRun: false });
+  const unfinished = async (): Promise<readonly string[]> =>
+    (await readTopology(admins[0]!)).operations.map(({ operation }) => operation);
+  const { name: last, region: lastRegion } = running.processes.at(-1)!;
+  const others = running.processes.filter(({ name }) => name !== last);
   const plan = {
     perSecond,
     load: loadOf(types.find(({ name }) => name === 'item')!.fields),
     steps: {
       'us-1 migrates the database': replace('us-1', regionProgram),
       'us-2 restarts with the earlier build': replace('us-2', earlier.program),
+      'us-2 has the new build too': replace('us-2', regionProgram),
       'us-1 is rolled back': replace('us-1', earlier.program),
-      ...Object.fromEntries(
-        running.processes.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)]),
-      ),
+      'us-2 is rolled back': replace('us-2', earlier.program),
+      ...Object.fromEntries(others.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)])),
+      async [`the switch is rejected because of ${last}`]() {
+        assert.deepEqual(await unfinished(), ['upgrade']);
+        await assert.rejects(finish, new RegExp(`an earlier version of Atoll still runs in ${lastRegion}`));
+      },
+      async [`the switch is made while ${last} is paused`]() {
+        running.signal(last, 'SIGSTOP');
+        const isFinished = async (): Promise<boolean> => (await finish()).pendingIn.length === 0;
+        await until(() => isFinished().catch(() => false), { millisMax: patienceMillis, pollMillis: 1_000 });
+        assert.deepEqual(await unfinished(), []);
+      },
+      async [`${last} continues, stops, and cannot start again`]() {
+        running.signal(last, 'SIGCONT');
+        await until(() => exits.length > 0, { millisMax: patienceMillis });
+        assert.match(exits.shift()!, new RegExp(last));
+        await assert.rejects(running.replace(last, earlier.program), /needs at least protocol version 2/);
+      },
+      [`${last} is upgraded`]: replace(last, regionProgram),
     },
     expect: {
       failedRequests: 0,
@@ -163,7 +193,7 @@ const { positionals, values } = parseArgs({
 const perSecond = Number(values.rate);
 if (!(perSecond >= 1))
   throw new TypeError(`--rate: expected at least 1 request per second, got "${values.rate}"`);
-const ref = positionals[0] ?? defaultRef();
+const ref = positionals[0] ?? releasedCommit;
 const directory = makeTemporaryDirectory('atoll-upgrade-');
 say(`building ${ref}`);
 const failures = await upgradeFrom(ref, perSecond, directory).catch((error: unknown) => [messageOf(error)]);

@@ -9,6 +9,7 @@ import { indexesContract } from './event-log/indexes.contract.js';
 import { outboxContract } from './event-log/outbox.contract.js';
 import { ownershipContract } from './event-log/ownership.contract.js';
 import { patchesContract } from './event-log/patches.contract.js';
+import { protocolContract } from './event-log/protocol.contract.js';
 import { readsContract } from './event-log/reads.contract.js';
 import { verificationContract } from './event-log/verification.contract.js';
 import { retentionContract } from './event-log/retention.contract.js';
@@ -39,6 +40,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     });
 
     describe('ownership', () => ownershipContract(opened));
+    describe('protocol version', () => protocolContract(opened));
     describe('commits', () => commitContract(opened));
     describe('reads', () => readsContract(opened));
     describe('patched rows', () => patchesContract(opened));

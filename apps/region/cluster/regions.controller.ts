@@ -1,4 +1,5 @@
 import { Controller } from '@nestjs/common';
+import { ProtocolSwitch } from '@atoll/engine/lifecycle/protocol-switch.js';
 import { RemovalAdmin } from '@atoll/engine/lifecycle/removal-admin.js';
 import { ProcessIdentity } from '../engine/process-identity.js';
 import { Operation, Valid } from '../http/operation.decorator.js';
@@ -6,11 +7,12 @@ import { Engine } from '../injection-tokens.js';
 import type { Call, ResultOf } from '../operations/call.js';
 import { AuditLog } from '../telemetry/audit-log.js';
 
-/** Joins and removes regions. The routes are in `libs/api/operations/cluster.ts`. */
+/** Joins and removes regions, and ends their upgrade. The routes are in `libs/api/operations/cluster.ts`. */
 @Controller()
 export class RegionsController {
   constructor(
     private readonly removalAdmin: RemovalAdmin,
+    private readonly protocolSwitch: ProtocolSwitch,
     private readonly engine: Engine,
     private readonly identity: ProcessIdentity,
     private readonly audit: AuditLog,
@@ -45,6 +47,20 @@ export class RegionsController {
         waitMillis: request.maxWaitMillis,
       });
       return { body: { region, applied, removed, state } };
+    });
+  }
+
+  @Operation('FinishUpgrade')
+  finishUpgrade(
+    @Valid() { request, body: { dryRun } }: Call<'FinishUpgrade'>,
+  ): Promise<ResultOf<'FinishUpgrade'>> {
+    const { region } = this.identity;
+    return this.audit.record(request, { action: 'FinishUpgrade', target: {}, dryRun }, async () => {
+      const { version, doneIn, pendingIn } = await this.protocolSwitch.finish({
+        apply: !dryRun,
+        waitMillis: request.maxWaitMillis,
+      });
+      return { body: { region, applied: !dryRun, protocolVersion: version, doneIn, pendingIn } };
     });
   }
 }

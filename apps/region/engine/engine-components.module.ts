@@ -7,6 +7,7 @@ import { ShardOwners } from '@atoll/engine/executor/shard-owners.js';
 import { Barriers } from '@atoll/engine/feed/barriers.js';
 import { ChangeFeeds } from '@atoll/engine/feed/change-feeds.js';
 import { Forks } from '@atoll/engine/lifecycle/forks.js';
+import { ProtocolSwitch } from '@atoll/engine/lifecycle/protocol-switch.js';
 import { RegionLifecycle } from '@atoll/engine/lifecycle/region-lifecycle.js';
 import { RemovalAdmin } from '@atoll/engine/lifecycle/removal-admin.js';
 import { EntityQueries } from '@atoll/engine/queries/entity-queries.js';
@@ -46,6 +47,7 @@ const providers: FactoryProvider[] = [
   component(TypeAdmin, (process) => process.typeAdmin),
   component(EscrowAdmin, (process) => process.escrowAdmin),
   component(RemovalAdmin, (process) => process.removalAdmin),
+  component(ProtocolSwitch, (process) => process.protocolSwitch),
   component(VerificationRuns, (process) => process.verifications),
   component(KnownTypes, (process) => new KnownTypes(process.types)),
   {

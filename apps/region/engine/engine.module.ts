@@ -114,5 +114,6 @@ function peerServiceOf(
     calls,
     fingerprints,
     handlers: process.handlers,
+    protocol: () => process.protocol.range,
   };
 }

@@ -1,5 +1,6 @@
 import type { ResponseOf } from '@atoll/api/operations.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
+import { awaitedCorrections } from '@atoll/engine/ports/own-protocol.js';
 import type { OperatorStep, UnfinishedOperation } from '@atoll/engine/ports/unfinished-operation.js';
 
 type UnfinishedOperationResponse = ResponseOf<'GetTopology'>['operations'][number];
@@ -35,6 +36,10 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
     summary: `The releases of the regions differ in ${subject}`,
     effect: 'The regions do not receive the events of each other.',
   }),
+  upgrade: (version) => ({
+    summary: `The upgrade to ${version} has not finished`,
+    effect: `The regions write only what the previous version of Atoll can read. Corrections that wait: ${awaitedCorrections.join('; ') || 'none'}.`,
+  }),
 };
 
 /** Adds the human-readable description, and the commands of the `atoll` CLI. */
@@ -66,6 +71,12 @@ function describeStep(step: OperatorStep): Step {
       return byHand(`take ${step.region} out of the settings of all regions`);
     case 'deploy':
       return byHand(`give ${step.region} the release that all regions are to have`);
+    case 'upgrade':
+      return byHand(`replace the processes of ${step.region} that have the previous version`);
+    case 'finish-upgrade':
+      return run('switch all regions to the new protocol version', 'upgrade finish');
+    case 'roll-back':
+      return byHand('install the previous version in all regions');
     case 'resolve':
       return byHand(`end the wait that ${step.region} reports as a warning`);
     case 'join':

@@ -12,6 +12,7 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type FetchedRange } from '@atoll/engine/ports/peers.js';
 import { ownProtocol } from '@atoll/engine/ports/own-protocol.js';
+import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { asBuffer } from '../system/as-buffer.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
@@ -36,6 +37,8 @@ export interface PeerServiceOptions extends PeerRulesOptions {
    * Returns the fingerprints of the current keys, which `checkPeer` of another region compares with its own.
    */
   readonly fingerprints?: () => readonly KeyFingerprints[];
+  /** Returns the versions with which this process works now. Default: those of this build. */
+  readonly protocol?: () => ProtocolRange;
   /** Called for each message with requests of another process of this region. */
   readonly onForwarded?: () => void;
   /** Called for an unexpected error of a handler, which is a bug. The call or the forwarded request fails. */
@@ -52,7 +55,7 @@ export interface PeerServiceOptions extends PeerRulesOptions {
  * and no Nest interceptor handles each heartbeat.
  */
 export function peerService(options: PeerServiceOptions): UntypedServiceImplementation {
-  const { handlers } = options;
+  const { handlers, protocol = () => ownProtocol } = options;
   const receiveNotifications = (caller: string) => (message: WithPayload) =>
     handlers.notify(caller, message.payload);
   return {
@@ -61,8 +64,8 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
         null,
         methodOf('GetChallenge').responseSerialize({
           challenge: options.calls.challenge(),
-          protocolVersion: ownProtocol.version,
-          oldestProtocolVersion: ownProtocol.oldest,
+          protocolVersion: protocol().version,
+          oldestProtocolVersion: protocol().oldest,
         }),
       ),
     describe: unary(options, 'Describe', async (_request, caller) =>

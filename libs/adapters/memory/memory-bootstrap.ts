@@ -180,8 +180,8 @@ export class MemoryBootstrapTarget implements BootstrapTarget {
       table.outbox = [];
     }
     const own = { identity, indexes, indexBuildStep, serverStart, renewals: 0, bootstrapping: undefined };
-    const { catalog } = database;
-    Object.assign(database, tables, own, { isDrained: false });
+    const { catalog, protocol } = database;
+    Object.assign(database, tables, own, { protocol, isDrained: false });
     for (const [type, { entry }] of catalog)
       database.storeInCatalog(withOwnDeclared(database.catalog.get(type)?.entry, entry));
     database.replaceActor(this.newActor(), replaces);

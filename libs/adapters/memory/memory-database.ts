@@ -9,6 +9,7 @@ import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actor
 import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { EntityRow, WholeRow, WrittenRow } from '@atoll/engine/ports/entity-row.js';
 import { CommitRejected, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
+import { ownProtocol } from '@atoll/engine/ports/own-protocol.js';
 import type { CatalogRow } from '@atoll/engine/ports/stores/catalog-store.js';
 import type { LastCompacted } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { CheckpointRow } from '@atoll/engine/ports/stores/entity-store.js';
@@ -16,6 +17,7 @@ import type { ErasureRow } from '@atoll/engine/ports/stores/erasure-store.js';
 import type { IndexProgress } from '@atoll/engine/ports/stores/index-store.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { OutboxRecord, OutboxRow } from '@atoll/engine/ports/stores/outbox-store.js';
+import type { StoredProtocol } from '@atoll/engine/ports/stores/protocol-store.js';
 import type { Watermark } from '@atoll/engine/ports/stores/retention-store.js';
 import { assertCommitRules } from '@atoll/engine/ports/stores/shard-commit-rules.js';
 import type {
@@ -115,6 +117,7 @@ export class MemoryDatabase {
     {
       readonly address: string;
       readonly clientAddress?: string | undefined;
+      readonly protocolVersion: number;
       readonly lastSeenMillis: number;
       readonly lease: { readonly shards: readonly number[]; readonly untilMillis: number };
     }
@@ -124,6 +127,7 @@ export class MemoryDatabase {
   outboxSequence = 0;
   renewals = 0;
   isDrained = false;
+  protocol: StoredProtocol = { inUse: ownProtocol.version, isSwitched: false };
   /** See `DatabaseState`. */
   isConfirmed = true;
   loss: string | undefined;

@@ -1,4 +1,5 @@
 import type { EventLog, RegionIdentity } from '@atoll/engine/ports/event-log.js';
+import { ownProtocol } from '@atoll/engine/ports/own-protocol.js';
 import type { CompactionStore } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { ConflictStore } from '@atoll/engine/ports/stores/conflict-store.js';
 import type { EntityStore } from '@atoll/engine/ports/stores/entity-store.js';
@@ -9,6 +10,7 @@ import type { IndexStore } from '@atoll/engine/ports/stores/index-store.js';
 import type { MutationStore } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { OutboxStore } from '@atoll/engine/ports/stores/outbox-store.js';
 import type { OwnershipStore } from '@atoll/engine/ports/stores/ownership-store.js';
+import type { ProtocolStore } from '@atoll/engine/ports/stores/protocol-store.js';
 import type { RetentionStore } from '@atoll/engine/ports/stores/retention-store.js';
 import type { ShardStore } from '@atoll/engine/ports/stores/shard-store.js';
 import type { CatalogStore } from '@atoll/engine/ports/stores/catalog-store.js';
@@ -25,6 +27,7 @@ import { MemoryIndexStore } from './stores/memory-index-store.js';
 import { MemoryMutationStore } from './stores/memory-mutation-store.js';
 import { MemoryOutboxStore } from './stores/memory-outbox-store.js';
 import { MemoryOwnershipStore } from './stores/memory-ownership-store.js';
+import { MemoryProtocolStore } from './stores/memory-protocol-store.js';
 import { MemoryRetentionStore } from './stores/memory-retention-store.js';
 import { MemoryShardStore } from './stores/memory-shard-store.js';
 import { MemoryCatalogStore } from './stores/memory-catalog-store.js';
@@ -41,6 +44,7 @@ export class MemoryEventLog implements EventLog {
   readonly identity: RegionIdentity;
   readonly bootstrapSource: MemoryBootstrapSource;
   readonly ownership: OwnershipStore;
+  readonly protocol: ProtocolStore;
   readonly shards: ShardStore;
   readonly entities: EntityStore;
   readonly events: EventStore;
@@ -58,11 +62,13 @@ export class MemoryEventLog implements EventLog {
   /**
    * @param beforePage lets other work run during a scan of all entities. Without it, a scan blocks the event
    *   loop until its end
+   * @param protocolVersion of the process that uses the log
    */
-  constructor(database: MemoryDatabase, beforePage?: BeforePage) {
+  constructor(database: MemoryDatabase, beforePage?: BeforePage, protocolVersion = ownProtocol.version) {
     this.identity = database.identity;
     this.bootstrapSource = new MemoryBootstrapSource(database);
-    this.ownership = new MemoryOwnershipStore(database, this.identity);
+    this.ownership = new MemoryOwnershipStore(database, this.identity, protocolVersion);
+    this.protocol = new MemoryProtocolStore(database);
     this.shards = new MemoryShardStore(database);
     this.entities = new MemoryEntityStore(database, beforePage);
     this.events = new MemoryEventStore(database);

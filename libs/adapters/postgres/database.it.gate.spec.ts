@@ -269,6 +269,32 @@ describe('migrations', () => {
     await open();
   });
 
+  test('keep the protocol version of a database that the previous release has created', async () => {
+    await sql.query('begin');
+    await migrate(sql, migrations.slice(0, 1));
+    await sql.query('update atoll.migration set oldest_protocol_version = 1; commit');
+    expect(await (await open()).protocol.read()).toEqual({ inUse: 1, isSwitched: false });
+  });
+
+  test('skip a takeover of version 1 that has waited for the switch', async () => {
+    const { protocol } = await open();
+    await protocol.lowerTo(1);
+    const takeOver = (shard: number) =>
+      sql.query(`update atoll.shard_owner set owner = 'old' where shard = ${shard}`);
+    expect((await takeOver(0)).rowCount).toBe(1);
+    const { superuser } = database;
+    const waiting = async () => (await superuser.query('select from pg_locks where not granted')).rowCount;
+    // The switch locks the shards in order, so it waits for the last one, and holds the others.
+    await superuser.query('begin; select from atoll.shard_owner where shard = 3 for update');
+    const switched = protocol.switchTo(2);
+    await expect.poll(waiting).toBe(1);
+    const late = takeOver(1);
+    await expect.poll(waiting).toBe(2);
+    await superuser.query('commit');
+    expect([await switched, (await late).rowCount]).toEqual([true, 0]);
+    expect((await sql.query(`select from atoll.shard_owner where owner <> ''`)).rowCount).toBe(0);
+  });
+
   test('do not keep commits waiting behind a long reader', async () => {
     await open();
     const step = { number: 90, name: 'a', sql: 'alter table atoll.entity add a text' };
@@ -282,7 +308,9 @@ describe('migrations', () => {
   test('reject a database of a build that stores data in another format', async () => {
     await open();
     await sql.query(`update atoll.migration set name = 'initial schema' where number = 1`);
-    await expect(open()).rejects.toThrow(/created by another build.*use new databases in all regions/);
+    await expect(open()).rejects.toThrow(
+      /created by another build.*atoll export.*atoll import into new databases/,
+    );
   });
 
   test('apply each step once, and none if one fails', async () => {

@@ -54,7 +54,10 @@ export async function ensureSchema(client: ClientBase, name: 'atoll' | 'atoll_da
 export async function migrate(client: ClientBase, steps: readonly Migration[] = migrations): Promise<void> {
   await ensureMigrationTable(client);
   await lockDatabaseSchema(client);
-  for (const step of await pendingMigrations(client, steps)) await applyStep(client, step);
+  const pending = await pendingMigrations(client, steps);
+  // An existing database keeps its protocol version until the switch, see `ProtocolStore`.
+  const protocolVersion = pending.length === steps.length ? ownProtocol.version : ownProtocol.oldest;
+  for (const step of pending) await applyStep(client, step, protocolVersion);
 }
 
 /**
@@ -66,7 +69,7 @@ const lockMillisMax = 1_500;
 const deadlockDetected = '40P01';
 const blocked: ReadonlySet<string | undefined> = new Set([lockNotAvailable, deadlockDetected]);
 
-async function applyStep(client: ClientBase, step: Migration): Promise<void> {
+async function applyStep(client: ClientBase, step: Migration, protocolVersion: number): Promise<void> {
   await client.query(`set local lock_timeout = ${lockMillisMax}`);
   try {
     await client.query(step.sql);
@@ -80,7 +83,7 @@ async function applyStep(client: ClientBase, step: Migration): Promise<void> {
   await client.query('set local lock_timeout = 0');
   await client.query(
     'insert into atoll.migration (number, name, oldest_protocol_version) values ($1, $2, $3)',
-    [step.number, recordedName(step), ownProtocol.oldest],
+    [step.number, recordedName(step), protocolVersion],
   );
 }
 
@@ -108,7 +111,7 @@ export async function pendingMigrations(
       );
     if (step && name !== recordedName(step))
       throw new DatabaseRejected(
-        `the database was created by another build, which stores data in another format (migration ${number} is '${name}' there and '${recordedName(step)}' here): start that build, or use new databases in all regions`,
+        `the database was created by another build, which stores data in another format (migration ${number} is '${name}' there and '${recordedName(step)}' here): start that build, save its data with atoll export, and load it with atoll import into new databases in all regions`,
       );
   }
   if (rows.length > 0) await requireCompatibleProcesses(client);

@@ -41,6 +41,7 @@ import { PostgresIndexStore } from './stores/postgres-index-store.js';
 import { PostgresMutationStore } from './stores/postgres-mutation-store.js';
 import { PostgresOutboxStore } from './stores/postgres-outbox-store.js';
 import { processSecrets, PostgresOwnershipStore } from './stores/postgres-ownership-store.js';
+import { PostgresProtocolStore } from './stores/postgres-protocol-store.js';
 import { PostgresRetentionStore } from './stores/postgres-retention-store.js';
 import { PostgresShardStore } from './stores/postgres-shard-store.js';
 import { PostgresCatalogStore } from './stores/postgres-catalog-store.js';
@@ -233,6 +234,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
 function createStores(context: StoreContext): Stores {
   return {
     ownership: new PostgresOwnershipStore(context),
+    protocol: new PostgresProtocolStore(context),
     shards: new PostgresShardStore(context),
     entities: new PostgresEntityStore(context),
     events: new PostgresEventStore(context),

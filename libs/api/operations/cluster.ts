@@ -107,6 +107,8 @@ const drainEscrowRequest = z
 
 const resumeEscrowRequest = z.strictObject({ dryRun }).meta({ id: 'ResumeEscrowRequest' });
 
+const finishUpgradeRequest = z.strictObject({ dryRun }).meta({ id: 'FinishUpgradeRequest' });
+
 const joinRegionRequest = z
   .strictObject({
     notRestored: z.boolean().optional().meta({
@@ -304,6 +306,18 @@ const regionRemoval = z
   })
   .meta({ id: 'RegionRemoval' });
 
+const upgrade = z
+  .strictObject({
+    region: z.string(),
+    applied: z.boolean().meta({ description: 'False for a dry run' }),
+    protocolVersion: z.number().int().meta({ description: 'The version to which the regions switch' }),
+    doneIn: z.array(z.string()).meta({ description: 'Regions that write in this version' }),
+    pendingIn: z
+      .array(z.string())
+      .meta({ description: 'The other regions. After the switch of one region, they follow by themselves' }),
+  })
+  .meta({ id: 'Upgrade' });
+
 const repair = z
   .strictObject({
     region: z.string(),
@@ -384,6 +398,18 @@ export const clusterOperations = {
     response: regionRemoval,
     headers: ['Atoll-Max-Wait'],
     errors: ['precondition_failed', 'owner_moved'],
+  },
+  FinishUpgrade: {
+    route: 'POST /v1/admin/upgrade/finish',
+    tag: 'admin',
+    summary:
+      'Switch all regions to the newest protocol version, which rules out a rollback; a dry run unless `dryRun` is false',
+    role: 'admin',
+    permission: 'none',
+    body: finishUpgradeRequest,
+    response: upgrade,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['precondition_failed'],
   },
   GetTypes: {
     route: 'GET /v1/admin/types',

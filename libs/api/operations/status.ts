@@ -30,6 +30,9 @@ const operatorSteps = z.array(
       'resolve',
       'change-voters',
       'move',
+      'upgrade',
+      'finish-upgrade',
+      'roll-back',
     ]),
     text: z.string(),
     command: z.string().nullable().meta({ description: 'null for a step that the `atoll` CLI cannot do' }),
@@ -46,6 +49,7 @@ const unfinishedOperation = z.strictObject({
       'change-voters',
       'move-type',
       'deploy',
+      'upgrade',
       'add-region',
       'rotate-signing-key',
       'rotate-peer-key',
@@ -54,7 +58,7 @@ const unfinishedOperation = z.strictObject({
       description:
         'No region reports the last three: `atoll status` finds them in `regions` and `keys` of all regions',
     }),
-  subject: z.string().meta({ description: 'The region, type or field that the operation is about' }),
+  subject: z.string().meta({ description: 'The region, type, field or version that the operation is about' }),
   summary: z.string(),
   effect: z.string(),
   harmful: z

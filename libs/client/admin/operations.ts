@@ -148,6 +148,17 @@ export function removeRegion(
   return region.request('POST /v1/admin/region/remove', { body: request }, { maxWaitMillis: 20_000 });
 }
 
+/**
+ * Ends an upgrade: switches all regions to the newest protocol version. A rollback is not possible
+ * afterwards. It fails while an earlier version runs anywhere, or a region does not respond.
+ */
+export function finishUpgrade(
+  region: AdminClient,
+  request: Decided<RequestOf<'FinishUpgrade'>>,
+): Promise<ResponseOf<'FinishUpgrade'>> {
+  return region.request('POST /v1/admin/upgrade/finish', { body: request }, { maxWaitMillis: 20_000 });
+}
+
 /** Reads whether each entity type is eventual, strong, or moving between the two. */
 export function readTypes(region: AdminClient): Promise<TypeModes> {
   return region.request('GET /v1/admin/types', {});

@@ -54,6 +54,8 @@ export interface ServerRegions extends RunningRegions {
    * @throws DevStackError
    */
   replace(name: string, program: string): Promise<void>;
+  /** Suspends one process, or lets it continue. */
+  signal(name: string, signal: 'SIGSTOP' | 'SIGCONT'): void;
 }
 
 const readyMillisMax = 60_000;
@@ -120,6 +122,11 @@ async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions
     await Promise.allSettled(services.map((one) => one.stop()));
     await Promise.all([...loadBalancers.values()].map((loadBalancer) => loadBalancer.close()));
   };
+  const serviceNamed = (name: string): Service => {
+    const service = services.find((one) => one.name === name);
+    if (!service) throw new DevStackError('not_found', `there is no region process ${name}`);
+    return service;
+  };
   const killedRegions = new Set<string>();
   let lastRestart: Promise<unknown> = Promise.resolve();
   /**
@@ -161,11 +168,8 @@ async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions
       processes: services,
       stopping: stopping.signal,
       restartWith: (schema) => restart(graceMillis, async () => writeSchema(stack, schema)),
-      async replace(name, program) {
-        const service = services.find((one) => one.name === name);
-        if (!service) throw new DevStackError('not_found', `there is no region process ${name}`);
-        await service.replace(program);
-      },
+      replace: async (name, program) => serviceNamed(name).replace(program),
+      signal: (name, signal) => serviceNamed(name).process.running()?.signal(signal),
       stop,
     };
   } catch (error) {

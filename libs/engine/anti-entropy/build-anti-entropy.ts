@@ -44,7 +44,6 @@ export function buildAntiEntropy(
     ownedShards,
     cursors,
     staleness,
-    protocolVersions,
     clockGuard,
     owners,
     publisher,

@@ -13,7 +13,6 @@ import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import { decodeNotification } from '../protocol/messages.js';
 import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
-import { ownProtocol } from '../ports/own-protocol.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {
@@ -53,7 +52,6 @@ function slowHeartbeatSender(readingMillis: number) {
     } as never,
   });
   const heartbeatSender = new HeartbeatSender(context, {
-    protocolVersions: { own: ownProtocol },
     clockGuard: { trustedMillis: () => undefined },
     owners: { renewals: 0 },
     publisher: { failureOf: () => undefined },

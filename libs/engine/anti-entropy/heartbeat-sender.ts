@@ -22,7 +22,6 @@ import { signRenewals } from '../protocol/replacement-record.js';
 import type { Publisher } from '../replication/publisher.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
-import type { ProtocolVersions } from '../protocol/protocol-versions.js';
 
 export interface HeartbeatSenderParts {
   readonly ownedShards: OwnedShards;
@@ -31,7 +30,6 @@ export interface HeartbeatSenderParts {
   readonly clockGuard: Pick<ClockGuard, 'trustedMillis'>;
   readonly owners: Pick<ShardOwners, 'renewals'>;
   readonly publisher: Pick<Publisher, 'failureOf'>;
-  readonly protocolVersions: Pick<ProtocolVersions, 'own'>;
 }
 
 /**
@@ -106,8 +104,8 @@ export class HeartbeatSender {
    * the echoed heartbeat.
    */
   private async createHeartbeat(): Promise<Heartbeat | undefined> {
-    const { log, processId: process } = this.context;
-    const { clockGuard, protocolVersions } = this.parts;
+    const { log, processId: process, protocol } = this.context;
+    const { clockGuard } = this.parts;
     const echoes = this.echoes();
     const shards = await this.readOwnShards();
     if (!shards) return undefined;
@@ -120,7 +118,7 @@ export class HeartbeatSender {
       ...head,
       echoes,
       shards,
-      protocol: protocolVersions.own,
+      protocol: protocol.range,
       ...(wallMillis !== undefined && { wallMillis }),
       ...(renewals && { renewals }),
     };

@@ -144,6 +144,7 @@ export class Ownership {
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
       this.parts.owners.isServerChecked = counted.isServerChecked;
+      this.context.protocol.inUse = counted.protocolInUse;
       // The count stands still until a restart is checked. It may come from a restored database, so it is not
       // recorded before that.
       if (counted.isServerChecked)

@@ -15,6 +15,7 @@ import { KafkaBacklog } from './kafka-backlog.js';
 import { lifecycleHandlers } from './lifecycle-handlers.js';
 import type { LostCommits } from './lost-commits.js';
 import { LostStreams } from './lost-streams/lost-streams.js';
+import { ProtocolSwitch } from './protocol-switch.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
@@ -28,6 +29,7 @@ import { Waits } from './waits.js';
  *   other regions.
  * - `ShardRemovals` and `Removals` let this region continue without a lost region.
  * - `Forks` detects that regions have contradicting histories.
+ * - `ProtocolSwitch` ends an upgrade, and gives a new or restored database the version of the others.
  * - `RegionLifecycle` knows whether this region may serve.
  */
 export function buildLifecycle(
@@ -103,8 +105,10 @@ export function buildLifecycle(
     },
   };
   const lifecycle = new RegionLifecycle(context, { joining });
+  const protocolSwitch = new ProtocolSwitch(context, { lifecycle, peerRequests });
   return {
     region: lifecycle,
+    protocolSwitch,
     forks: new Forks(context, { entityLog, ownedShards, peerRequests, peerTracker, lostCommits }),
     joining,
     waits,
@@ -115,6 +119,7 @@ export function buildLifecycle(
         lostStreams,
         peerTracker,
         lifecycle,
+        protocolSwitch,
       }),
       ...bootstrapHandlers(context, { lifecycle, proofs }),
     },

@@ -136,6 +136,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
         world.areEventsLost === 'unproven' ? undefined : !world.areEventsLost
       ),
     },
+    protocolSwitch: { follow: async () => undefined },
     forks: { check: async () => [] },
     restart: () => (world.wasReplaced = true),
   });

@@ -54,7 +54,7 @@ import {
   isSignedReplacementRecord,
   actorsInResponse,
 } from '../protocol/replacement-record.js';
-import { isStorageError } from '../runtime/errors.js';
+import { ignoreStorageErrors, isStorageError } from '../runtime/errors.js';
 import { BackgroundWork } from '../runtime/background-work.js';
 import type { JobFailures } from '../runtime/job-failures.js';
 import {
@@ -71,6 +71,7 @@ import { describeGone, findMissingHistory } from './bootstrap/missing-history.js
 import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
 import { readOwnRecord, unlessKafkaIsDown } from './own-topics.js';
+import type { ProtocolSwitch } from './protocol-switch.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface DatabaseGuardParts {
@@ -85,6 +86,7 @@ export interface DatabaseGuardParts {
   };
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
   readonly forks: Pick<Forks, 'check'>;
+  readonly protocolSwitch: Pick<ProtocolSwitch, 'follow'>;
   /** All other regions. */
   readonly regions: readonly string[];
   readonly peerRequests: Pick<PeerRequests, 'send'>;
@@ -183,7 +185,13 @@ export class DatabaseGuard {
 
   /** Checks a `database` response that any component of this process has received. */
   noteResponse(region: string, response: DatabaseResponse): void {
-    void ignoreStorageErrors(() => this.stopIfRemovedIn(region, response));
+    void ignoreStorageErrors(() => this.learnFrom(region, response));
+  }
+
+  /** @throws LogUnavailable */
+  private async learnFrom(region: string, response: DatabaseResponse): Promise<void> {
+    await this.stopIfRemovedIn(region, response);
+    await this.parts.protocolSwitch.follow(response);
   }
 
   /**
@@ -513,7 +521,7 @@ export class DatabaseGuard {
       isSignedReplacementRecord(replacementRecord, this.parts)
     )
       this.noteLoss('it has joined with another database in the meantime');
-    await this.stopIfRemovedIn(region, response);
+    await this.learnFrom(region, response);
     // Only the first response of each region counts, because these names have no signature.
     if (this.awaitedRegions?.delete(region) === true)
       for (const actor of actorsInResponse(response, this.parts))
@@ -590,14 +598,5 @@ async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {
   } catch (error) {
     if (error instanceof PeerUnavailable || error instanceof OperatingError) return undefined;
     throw error;
-  }
-}
-
-/** Runs `work`, and ignores a failure of the database. The next round retries. */
-async function ignoreStorageErrors(work: () => Promise<unknown>): Promise<void> {
-  try {
-    await work();
-  } catch (error) {
-    if (!isStorageError(error)) throw error;
   }
 }

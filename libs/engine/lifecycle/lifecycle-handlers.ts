@@ -3,7 +3,7 @@
  * a stream is its events in one shard.
  *
  * - `database`: another region asks what this region remembers of it, to detect lost commits
- *   (`DatabaseGuard`).
+ *   (`DatabaseGuard`). The response also has the protocol version in use (`ProtocolSwitch`).
  * - `join`: a new database asks to be accepted in place of the earlier ones of its region (`Joining`).
  * - `remove`: an operator of this region gives up another region (`RemovalAdmin`).
  * - `removal`: another region asks how far a removal is here (`Removals`).
@@ -20,6 +20,7 @@ import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { LostStreams } from './lost-streams/lost-streams.js';
+import type { ProtocolSwitch } from './protocol-switch.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
 import { shardReportResponse, type ReplacementRecords } from './replacement-records.js';
@@ -30,17 +31,31 @@ export interface LifecycleHandlersParts {
   readonly lostStreams: LostStreams;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state'>;
+  readonly protocolSwitch: Pick<ProtocolSwitch, 'read'>;
 }
 
 /** The requests of regions that check their database, join, or remove another region. */
 export function lifecycleHandlers(
   { log }: RegionContext,
-  { replacementRecords, shardRemovals, lostStreams, peerTracker, lifecycle }: LifecycleHandlersParts,
+  {
+    replacementRecords,
+    shardRemovals,
+    lostStreams,
+    peerTracker,
+    lifecycle,
+    protocolSwitch,
+  }: LifecycleHandlersParts,
 ) {
   return {
     database: {
       async serve(_request, region) {
-        const known = await mapStorageErrors(() => databaseOf(region, log, peerTracker));
+        const known = await mapStorageErrors(async () => {
+          const [database, protocol] = await Promise.all([
+            databaseOf(region, log, peerTracker),
+            protocolSwitch.read(),
+          ]);
+          return { ...database, protocol };
+        });
         // These flags warn the sender that this database may have lost commits too.
         if (lifecycle.isStopped) return { ...known, isStopped: true };
         return lifecycle.state.check ? { ...known, isChecking: true } : known;

@@ -11,6 +11,7 @@ import type { IndexStore } from './stores/index-store.js';
 import type { MutationStore } from './stores/mutation-store.js';
 import type { OutboxStore } from './stores/outbox-store.js';
 import type { OwnershipStore } from './stores/ownership-store.js';
+import type { ProtocolStore } from './stores/protocol-store.js';
 import type { RetentionStore } from './stores/retention-store.js';
 import type { ShardStore } from './stores/shard-store.js';
 import type { VerificationStore } from './stores/verification-store.js';
@@ -65,6 +66,7 @@ export class ServerUnchecked extends LogUnavailable {
 /** The subjects of the database. */
 export interface Stores {
   readonly ownership: OwnershipStore;
+  readonly protocol: ProtocolStore;
   readonly shards: ShardStore;
   readonly entities: EntityStore;
   readonly events: EventStore;

@@ -9,13 +9,16 @@ export type OperatorStep =
        * - `join`, `remove`: `atoll region join`, `atoll region remove`.
        * - `take-out`: deploy the other regions with settings that do not name it.
        * - `deploy`: give it the same release as all other regions.
+       * - `upgrade`: replace its processes that have the previous version of Atoll.
        * - `resolve`: apply the remedy of the wait that it reports among its problems.
        */
-      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'take-out' | 'deploy' | 'resolve';
+      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'take-out' | 'deploy' | 'upgrade' | 'resolve';
       readonly region: string;
     }
   /** `atoll escrow revoke --region <successor> --from <region>`. */
   | { readonly action: 'revoke'; readonly region: string; readonly successor: string }
+  /** `atoll upgrade finish`, or the previous version of Atoll in all regions. */
+  | { readonly action: 'finish-upgrade' | 'roll-back' }
   | { readonly action: 'change-voters'; readonly change: VoterChange }
   | { readonly action: 'move'; readonly type: string; readonly to: Consistency; readonly isAbort: boolean };
 
@@ -31,9 +34,11 @@ export interface UnfinishedOperation {
     | 'revoke-escrow'
     | 'change-voters'
     | 'move-type'
-    | 'deploy';
+    | 'deploy'
+    | 'upgrade';
   /**
    * A region. For `move-type` a type; for `deploy` a type, a field as `cart.note`, or `the protocol version`.
+   * For `upgrade` the new protocol version.
    */
   readonly subject: string;
   /** Regions that are known to have done their part. */

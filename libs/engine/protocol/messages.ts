@@ -345,10 +345,13 @@ export const requestRows = {
      * `replacementRecord`: the latest one that was accepted.
      * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be
      * missing events. `isChecking`: it may have been restored. `compacted`: the last compacted event of each
-     * stream.
+     * stream. `protocol`: see `RegionProtocol`. A process of protocol version 1 does not send it.
      */
     response: {
       database: {
+        protocol: optional(
+          object({ inUse: positive, isSwitched: flag, version: positive, hasOlderProcess: flag }),
+        ),
         isStopped: optional(flag),
         isJoining: optional(flag),
         isChecking: optional(flag),

@@ -1,6 +1,6 @@
-import type { Heartbeat, ProtocolRange } from '../ports/peers.js';
+import type { Heartbeat } from '../ports/peers.js';
 import { areCompatible, describeProtocol } from '../ports/own-protocol.js';
-import type { RegionPorts } from '../ports/region-ports.js';
+import type { RegionContext } from '../runtime/region-context.js';
 
 /**
  * The processes of a region may run different builds. So a compatible heartbeat ends a rejection only if no
@@ -16,21 +16,19 @@ const rejectionMillis = 3_000;
 export class ProtocolVersions {
   private readonly rejections = new Map<string, { readonly reason: string; readonly atMillis: number }>();
 
-  constructor(
-    readonly own: ProtocolRange,
-    private readonly parts: Pick<RegionPorts, 'clock' | 'telemetry'> & { readonly region: string },
-  ) {}
+  constructor(private readonly context: RegionContext) {}
 
   heartbeatReceived({ region, protocol }: Heartbeat): void {
     if (protocol === undefined) return;
-    const { clock, telemetry } = this.parts;
+    const { clock, identity, telemetry } = this.context;
+    const own = this.context.protocol.range;
     const atMillis = clock.monotonicMillis();
     const before = this.rejections.get(region);
-    if (areCompatible(this.own, protocol)) {
+    if (areCompatible(own, protocol)) {
       if (before && atMillis - before.atMillis >= rejectionMillis) this.rejections.delete(region);
       return;
     }
-    const reason = `${describeProtocol(this.parts.region, this.own)}, but ${describeProtocol(region, protocol)}`;
+    const reason = `${describeProtocol(identity.region, own)}, but ${describeProtocol(region, protocol)}`;
     if (!before) telemetry.log('error', 'a region runs an incompatible version of Atoll', { region, reason });
     this.rejections.set(region, { reason, atMillis });
   }

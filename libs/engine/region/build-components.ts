@@ -32,6 +32,7 @@ import { buildRetention } from '../retention/build-retention.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { JobFailures } from '../runtime/job-failures.js';
 import { OwnCommands } from '../runtime/own-commands.js';
+import { ProcessProtocol } from '../runtime/process-protocol.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ProgressSignal } from '../runtime/signal.js';
@@ -74,12 +75,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const peerRequests = new PeerRequests(context);
   const processRequests = new ProcessRequests(context);
   const ownCommands = new OwnCommands();
-  const { clock, telemetry, identity } = context;
-  const protocolVersions = new ProtocolVersions(config.protocol ?? ownProtocol, {
-    clock,
-    telemetry,
-    region: identity.region,
-  });
+  const protocolVersions = new ProtocolVersions(context);
 
   // The shards that this process owns, and their work queue. Most builders below need them.
   const shardWork = buildShardWorkParts(context);
@@ -221,6 +217,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     heartbeat({ heartbeat }, { isRelayed }) {
       if (isRelayed) antiEntropy.antiEntropy.receiveRelayed(heartbeat);
       else antiEntropy.antiEntropy.receiveHeartbeat(heartbeat);
+      lifecycle.protocolSwitch.heartbeatReceived(heartbeat);
     },
     ack: (ack, { region, isRelayed }) => replication.ackTracker.receive(region, ack, !isRelayed),
     'leader-heartbeat': (message, { region, isRelayed }) => leaders.receive(region, message, !isRelayed),
@@ -254,6 +251,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     publishPage(context, { router, lifecycle: lifecycle.region }, request);
   const operationsReader = new OperationsReader(context, {
     lifecycle: lifecycle.region,
+    protocolSwitch: lifecycle.protocolSwitch,
     ownedShards,
     peerRequests,
     peerTracker,
@@ -409,12 +407,14 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     typeAdmin,
     escrowAdmin,
     removalAdmin,
+    protocolSwitch: lifecycle.protocolSwitch,
     verifications: verification.verificationRuns,
     repair,
     publish,
 
     // For other regions and peer processes
     handlers,
+    protocol: context.protocol,
 
     // For the code that runs the process
     jobFailures,
@@ -436,6 +436,7 @@ function createContext(
     ...config,
     identity: ports.log.identity,
     origins: [...config.allRegions, ...closedRegions],
+    protocol: new ProcessProtocol(config.protocol ?? ownProtocol),
     catalog,
     userTypes: catalog.userTypes,
     types: catalog.types,

@@ -45,6 +45,7 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     ...shared,
     bootstrap,
     forks: process.forks,
+    protocolSwitch: process.protocolSwitch,
     jobFailures: process.jobFailures,
     renewals: () => process.owners.renewals,
     start: () => process.start(),

@@ -7,6 +7,7 @@ import type { TypeAdmin } from '../consensus/type-admin.js';
 import type { EscrowAdmin } from '../escrow/escrow-admin.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import { askAboutDatabases, hasRemoved } from '../lifecycle/ask-about-databases.js';
+import { upgradeProgress, type ProtocolSwitch } from '../lifecycle/protocol-switch.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
@@ -21,6 +22,7 @@ import { isRemovalComplete, unfinishedOperations, type OperationFacts } from './
 
 export interface OperationsReaderParts {
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
+  readonly protocolSwitch: Pick<ProtocolSwitch, 'read'>;
   readonly ownedShards: OwnedShards;
   readonly peerRequests: Pick<PeerRequests, 'send'>;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'joiningActorOf'>;
@@ -62,11 +64,12 @@ export class OperationsReader {
    */
   async read(links: readonly LinkStatus[]): Promise<readonly UnfinishedOperation[]> {
     const { identity, log } = this.context;
-    const { lifecycle, peerTracker, typeAdmin } = this.parts;
+    const { lifecycle, peerTracker, protocolSwitch, typeAdmin } = this.parts;
     const shards = await this.orUndefinedIfSlow(log.ownership.owners());
     if (!shards) return [];
-    const [responses, strong, types = [], escrowHolders = []] = await Promise.all([
+    const [responses, ownProtocol, strong, types = [], escrowHolders = []] = await Promise.all([
       this.askOthers(shards),
+      this.orUndefinedIfSlow(protocolSwitch.read()),
       this.orUndefinedIfSlow(this.readVoters()),
       this.orUndefinedIfSlow(typeAdmin.show()),
       this.orUndefinedIfSlow(this.escrowSearch.run()),
@@ -90,6 +93,7 @@ export class OperationsReader {
       strong,
       types,
       escrowHolders,
+      upgrade: ownProtocol && upgradeProgress(region, ownProtocol, responses),
     });
   }
 

@@ -462,7 +462,7 @@ describe.each([
 });
 
 it('a deploy shows while the releases do not work together', async () => {
-  const protocols = new Map([['us', { version: 3, oldest: 2 }]]);
+  const protocols = new Map([['us', { version: 101, oldest: 100 }]]);
   const world = await started({ protocols });
   await world.clock.advance(2_000);
   const differences = (await operationsIn(world, 'ap')).map(({ subject, pendingIn }) => [

@@ -16,6 +16,7 @@ import type { VoterChange, Membership } from '@atoll/core/consensus/membership.j
 import type { VoterStatus } from '../consensus/membership-admin.js';
 import type { TypeModes } from '../consensus/type-admin.js';
 import { hasRemoved, hasIntactDatabase, type DatabaseResponses } from '../lifecycle/ask-about-databases.js';
+import type { UpgradeProgress } from '../lifecycle/protocol-switch.js';
 import { joinSubject, removalSubject } from '../lifecycle/waits.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
@@ -43,6 +44,8 @@ export interface OperationFacts {
   readonly types: readonly TypeModes[];
   /** Removed regions that still have units of bounded counters. */
   readonly escrowHolders: readonly string[];
+  /** `undefined` if the database did not respond. */
+  readonly upgrade: UpgradeProgress | undefined;
 }
 
 /** Finds the operations that have begun and not ended (ADR 0022). */
@@ -59,6 +62,7 @@ export function unfinishedOperations(known: OperationFacts): readonly Unfinished
     ...unfinishedVoterChanges(facts),
     ...facts.types.flatMap((modes) => unfinishedTypeMove(modes, facts) ?? []),
     ...unfinishedDeploys(facts),
+    ...unfinishedUpgrades(facts),
   ];
 }
 
@@ -344,6 +348,29 @@ function unfinishedDeploys({ region, links, shards }: OperationFacts): readonly 
       isHarmful: true,
       forward: steps,
       back: steps,
+    },
+  ];
+}
+
+/** Describes an upgrade of Atoll whose switch is missing. A rollback is possible until one region has it. */
+function unfinishedUpgrades(facts: OperationFacts): readonly UnfinishedOperation[] {
+  if (!facts.upgrade || facts.upgrade.pendingIn.length === 0) return [];
+  const { version, doneIn, olderIn } = facts.upgrade;
+  const regions = allRegions(facts);
+  return [
+    {
+      operation: 'upgrade',
+      subject: `protocol version ${version}`,
+      doneIn,
+      pendingIn: regions.filter((one) => !doneIn.includes(one)),
+      pendingShards: [],
+      isHarmful: false,
+      forward: [
+        ...stepsToReach(regions, facts),
+        ...olderIn.map((region) => ({ action: 'upgrade', region }) as const),
+        { action: 'finish-upgrade' },
+      ],
+      back: doneIn.length > 0 ? [] : [{ action: 'roll-back' }],
     },
   ];
 }

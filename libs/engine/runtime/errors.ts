@@ -13,6 +13,15 @@ export function isTransient(error: unknown): error is Error {
   return isStorageError(error) || error instanceof PeerUnavailable || error instanceof OperatingError;
 }
 
+/** Runs `work`, and ignores a failure of the database. The caller must retry by itself. */
+export async function ignoreStorageErrors(work: () => Promise<unknown>): Promise<void> {
+  try {
+    await work();
+  } catch (error) {
+    if (!isStorageError(error)) throw error;
+  }
+}
+
 /** The error for a client: a storage error gets a code. */
 export function toClientError(error: unknown): unknown {
   if (!isStorageError(error)) return error;

@@ -3,6 +3,7 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import type { JobFailures } from './job-failures.js';
+import type { ProcessProtocol } from './process-protocol.js';
 import type { ProgressSignal } from './signal.js';
 import type { WaitingCalls } from '../overload/waiting-calls.js';
 
@@ -28,6 +29,7 @@ export interface RegionContext
   readonly identity: RegionIdentity;
   /** The regions whose events are stored: the configured ones, and those that were closed. */
   readonly origins: readonly string[];
+  readonly protocol: ProcessProtocol;
   readonly catalog: ProcessCatalog;
   /**
    * The types that the release declares, and those that only the catalog has. The map grows with the catalog.

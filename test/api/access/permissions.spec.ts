@@ -180,6 +180,7 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
   RemoveRegion: () => [{ body: { region: 'eu', ...apply } }],
   DrainEscrow: () => [{ body: { to: 'eu', ...apply } }],
   ResumeEscrow: () => [{ body: apply }],
+  FinishUpgrade: () => [{ body: apply }],
   RevokeEscrow: () => [{ body: { from: 'eu', databaseIsDestroyed: true, ...apply } }],
   AwaitBarrier: () => [{ path: { token: barrier } }],
   CreateBarrier: () => [{}],

@@ -58,6 +58,7 @@ describe('access', () => {
     ['POST', '/v1/admin/escrow/drain', '{"to":"eu"}', ['admin']],
     ['POST', '/v1/admin/erase', '{"type":"cart","id":"1","reason":"test"}', ['admin']],
     ['POST', '/v1/admin/escrow/resume', '{}', ['admin']],
+    ['POST', '/v1/admin/upgrade/finish', '{}', ['admin']],
     ['POST', '/v1/admin/escrow/revoke', '{"from":"eu","databaseIsDestroyed":true}', ['admin']],
   ] as const)('%s %s is allowed only for %4$j', async (method, url, body, allowed) => {
     for (const role of roles) {

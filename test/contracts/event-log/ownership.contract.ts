@@ -62,6 +62,7 @@ export function ownershipContract(opened: Opened): void {
       renewals: first?.renewals,
       serverStart: expect.any(String),
       isServerChecked: true,
+      protocolInUse: expect.any(Number),
     });
     expect(await other.ownership.countRenewal()).toEqual({ ...first, renewals: (first?.renewals ?? 0) + 1 });
   });

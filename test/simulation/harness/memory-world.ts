@@ -223,8 +223,12 @@ export class MemoryWorld {
         shards: this.shards,
         nowMillis: () => this.clock.wallMillis(),
       });
-    this.databases.set(region, database);
     const { releases, protocols } = this.options;
+    const protocol = protocols?.get(name) ?? protocols?.get(region);
+    // The first process has created the database.
+    if (protocol && !this.databases.has(region))
+      database.protocol = { inUse: protocol.version, isSwitched: false };
+    this.databases.set(region, database);
     const types = releases?.get(name) ?? releases?.get(region) ?? this.options.types ?? likes;
     database.declareTypes(types);
     const telemetry = new MemoryTelemetry();
@@ -246,7 +250,7 @@ export class MemoryWorld {
       },
     });
     const { observe = (_region: string, ports: RegionPorts) => ports } = this.options;
-    const log = new MemoryEventLog(database);
+    const log = new MemoryEventLog(database, undefined, protocol?.version);
     log.bootstrapSource.isAlive = () => this.telemetry.get(name) === telemetry;
     const ports = observe(region, {
       log: wrapStores(this.withPausableReads(region, log), (store) => this.withOutages(region, store)),
@@ -275,7 +279,7 @@ export class MemoryWorld {
       ),
       ...(this.options.voters && { voters: this.options.voters }),
       preferredLeader: this.options.preferredLeader,
-      protocol: protocols?.get(name) ?? protocols?.get(region),
+      protocol,
       limits: { ...limitsDefault, ...this.options.limits },
       timing: {
         ...timingDefault,

@@ -1,6 +1,8 @@
 import { WaitingCalls } from '@atoll/engine/overload/waiting-calls.js';
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
+import { ownProtocol } from '@atoll/engine/ports/own-protocol.js';
 import { JobFailures } from '@atoll/engine/runtime/job-failures.js';
+import { ProcessProtocol } from '@atoll/engine/runtime/process-protocol.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { ManualClock } from './manual-clock.js';
@@ -18,6 +20,7 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
     clock,
     identity: { deployment: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
     processId: 'eu-1',
+    protocol: new ProcessProtocol(ownProtocol),
     telemetry,
     progress: new ProgressSignal(clock),
     jobFailures: new JobFailures({ clock, telemetry }),

@@ -21,7 +21,7 @@ import type { Feature, Swarm } from './swarm.js';
 
 const commandMillisMax = 25_000;
 /** How often each kind of planned work is done in a run, if not four times. */
-const timesPlanned: Partial<Record<Feature, number>> = { moves: 8, escrow: 1 };
+const timesPlanned: Partial<Record<Feature, number>> = { moves: 8, escrow: 1, upgrade: 6 };
 
 const statusMillisMax = 3_000;
 const waitMillis = 1_200;
@@ -36,13 +36,17 @@ export class Operator {
   /** Regions that the operator does not expect back with their data. */
   private readonly givenUp = new Map<string, { readonly isDestroyed: boolean }>();
   private isEndingFork = false;
+  /** Before this time, the operator keeps a rollback possible. */
+  private readonly upgradeFromMillis: number;
   private readonly pendingSince = new Map<string, number>();
 
   constructor(
     private readonly world: SimWorld,
     private readonly random: SeededRandom,
     private readonly swarm: Swarm,
-  ) {}
+  ) {
+    this.upgradeFromMillis = random.branch('upgrade').fraction() * swarm.spanMillis * 0.8;
+  }
 
   isDestroyed(region: string): boolean {
     return this.givenUp.get(region)?.isDestroyed === true;
@@ -99,6 +103,14 @@ export class Operator {
           to: random.pick(['strong', 'eventual'] as const),
           isAbort: random.chance(0.15),
         }),
+      upgrade: async (random, region) => {
+        // A restart draws a version, so it can be an upgrade or a rollback.
+        if (world.now < this.upgradeFromMillis) return world.restart(region);
+        // The command has to reject a region that the operator has forgotten.
+        for (const one of world.regions) if (random.chance(0.85)) await world.upgrade.replaceOld(one);
+        await world.pause(random.between(0, 2_000));
+        return this.finishUpgrade(region);
+      },
       voters: (random, region) => this.changeVoters(random, region),
       handovers: (random, region) => {
         const [shard, to, force] = [
@@ -124,6 +136,14 @@ export class Operator {
     return this.run(region, `type ${type} to ${to}${isAbort ? ', aborted' : ''}`, ({ process }) =>
       process.typeAdmin.move({ type, to, isAbort, dryRun: false }, { maxWaitMillis: waitMillis }),
     );
+  }
+
+  private async finishUpgrade(region: string): Promise<void> {
+    this.world.upgrade.isRequested = true;
+    const result = await this.run(region, 'upgrade finish', ({ process }) =>
+      process.protocolSwitch.finish({ apply: true, waitMillis }),
+    );
+    if (result instanceof OperatingError) this.world.tally(`switch rejected: ${result.code}`);
   }
 
   private changeVoters(random: SeededRandom, from: string): Promise<unknown> {
@@ -169,7 +189,7 @@ export class Operator {
         : ['no status'];
       if (finding !== undefined) return `${process.id} reports ${JSON.stringify(finding)}`;
     }
-    return undefined;
+    return world.upgrade.whyNotFinished();
   }
 
   private async attend(region: string, random: SeededRandom): Promise<void> {
@@ -197,9 +217,12 @@ export class Operator {
       const mayBeCopied = found.kind === 'applied-discarded' && this.swarm.has('retention');
       return mayBeCopied ? this.endAppliedWrite(region, found, random) : this.rebuild(region);
     }
-    if (operations.length === 0) return;
+    // The status of an old process shows no upgrade.
+    if (operations.length === 0)
+      return this.world.now < this.upgradeFromMillis ? undefined : this.world.upgrade.replaceOld(region);
     const { operation, subject, forward, back } = random.pick(operations);
     if (this.givenUp.has(subject)) return;
+    if (operation === 'upgrade' && this.world.now < this.upgradeFromMillis) return;
     // A region that has returned is not closed.
     const goesBack = back.length > 0 && (operation === 'close-region' || random.chance(0.5));
     this.world.tally(`unfinished ${operation}, ${goesBack ? 'back' : 'forward'}`);
@@ -262,11 +285,16 @@ export class Operator {
         return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
           process.membershipAdmin.change(step.change, options),
         ));
-      // `remove` stops the region, faults start it and end its waits, and the end of the run deploys. No
-      // region stays away.
+      case 'deploy':
+      case 'upgrade':
+        return this.world.upgrade.replaceOld(step.region);
+      case 'finish-upgrade':
+        return this.finishUpgrade(from);
+      case 'roll-back':
+        return this.world.upgrade.isDecided ? undefined : this.world.restart(from);
+      // `remove` stops the region, and faults start it and end its waits. No region stays away.
       case 'stop':
       case 'start':
-      case 'deploy':
       case 'resolve':
       case 'take-out':
       case 'revoke':

@@ -77,6 +77,7 @@ export class SimLog {
     private readonly database: SimDatabase,
     private readonly life: ProcessLife,
     private readonly crash: () => void,
+    private readonly protocolVersion?: number,
   ) {
     this.connected = this.connect();
     const bootstrapSource: BootstrapSource = {
@@ -93,7 +94,7 @@ export class SimLog {
 
   private connect(): SimLog['connected'] {
     const { memory, newActor } = this.database;
-    const log = new MemoryEventLog(memory);
+    const log = new MemoryEventLog(memory, undefined, this.protocolVersion);
     log.bootstrapSource.isAlive = () => this.life.isAlive;
     return { memory, log, database: new MemoryRegionDatabase(memory, newActor) };
   }

@@ -19,6 +19,7 @@ import type { LyingRegion } from './lying-region.js';
 import { SimLinks } from './sim-links.js';
 import { noCommitFaults, type SimDatabase } from './sim-log.js';
 import { SimProcess } from './sim-process.js';
+import { beforeUpgrade, SimUpgrade } from './sim-upgrade.js';
 import type { Shape } from './swarm.js';
 
 /** Shorter than in production, so that a run of a few seconds has many leases, heartbeats and retries. */
@@ -92,6 +93,7 @@ export class SimWorld {
   readonly clusters: MemoryClusters;
   readonly telemetry = new MemoryTelemetry();
   readonly observer: Observer;
+  readonly upgrade: SimUpgrade;
   readonly trace: string[] = [];
   /** How often each situation occurred. */
   readonly situations = new Map<string, number>();
@@ -119,6 +121,7 @@ export class SimWorld {
     this.regions = regions;
     this.shards = shards;
     this.observer = new Observer(this);
+    this.upgrade = new SimUpgrade(this, random.branch('upgrade'));
     const links = (this.links = new SimLinks(random.branch('links')));
     const recordFaults = random.branch('records');
     const copies = (): number =>
@@ -317,6 +320,7 @@ export class SimWorld {
     const hasHistory = this.shape.compactsEvents === true && region !== this.shape.archive;
     const types = hasHistory ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
+    const protocol = this.upgrade.drawProtocol(database.memory);
     this.processCount += 1;
     const id = `${slot}.${this.processCount}`;
     const process = new SimProcess({
@@ -325,6 +329,7 @@ export class SimWorld {
       regions: this.regions,
       address: id,
       release,
+      protocol,
       types,
       clock: this.clock,
       skewMillis: this.random.between(-40, 40),
@@ -351,7 +356,9 @@ export class SimWorld {
       },
     });
     this.processes.set(slot, process);
-    this.note(`start of ${id} with the release ${release} as ${database.memory.identity.actor}`);
+    this.note(
+      `start of ${id} with the release ${release} and protocol version ${protocol.version} as ${database.memory.identity.actor}`,
+    );
     // A process exits if its database is down at its start.
     process.engine
       .start()
@@ -425,13 +432,17 @@ export class SimWorld {
         faults: noCommitFaults,
         tally: this.tally,
         newActor: () => `${region}~${(site.actors += 1)}`,
-        committed: (memory, parts, rowsBefore) => this.observer.committed(memory, parts, rowsBefore),
+        committed: (memory, parts, rowsBefore) => {
+          this.upgrade.committed(memory, parts);
+          this.observer.committed(memory, parts, rowsBefore);
+        },
         confirmed: () => this.observer.databaseConfirmed(region),
         compacted: (memory, compaction) => this.observer.eventsCompacted(memory, compaction),
         stopped: (memory, reason) => this.observer.lossRecorded(memory, reason),
         bootstrapped: () => this.observer.databaseCopied(region, 'bootstrapped'),
       },
     };
+    if (this.shape.upgrades) site.database.memory.protocol = beforeUpgrade;
     return site;
   }
 }

@@ -45,6 +45,9 @@ const featureShares = {
   handovers: 0.5,
   // Each process draws a release at each start.
   deploys: 0.8,
+  // The databases are of the previous version of Atoll. Each start draws a version, until the operator has
+  // decided to finish the upgrade.
+  upgrade: 0.4,
   liar: 0.25,
   // Another deployment with the same name and keys writes into the topics.
   clone: 0.3,
@@ -91,6 +94,8 @@ export interface Shape {
   readonly isFirstStart?: boolean;
   /** Each process draws a release at each start. Default: all run the first. */
   readonly mixesReleases?: boolean;
+  /** The databases begin with the previous protocol version. */
+  readonly upgrades?: boolean;
   /** All types have `historyDays`. */
   readonly compactsEvents?: boolean;
   /** With `compactsEvents`: the eventual types have `expires`. */
@@ -176,6 +181,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     driftPart: random.chance(0.2) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('clone'),
     mixesReleases: has('deploys'),
+    upgrades: has('upgrade'),
     compactsEvents: has('retention'),
     expires: has('expiry'),
     keepsSomeEvents: has('erasures'),

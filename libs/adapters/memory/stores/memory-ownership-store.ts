@@ -17,7 +17,12 @@ export class MemoryOwnershipStore implements OwnershipStore {
   constructor(
     private readonly database: MemoryDatabase,
     private readonly identity: RegionIdentity,
+    private readonly protocolVersion: number,
   ) {}
+
+  private get isOutdated(): boolean {
+    return this.protocolVersion < this.database.protocol.inUse;
+  }
 
   async takeOver(
     shard: number,
@@ -29,7 +34,8 @@ export class MemoryOwnershipStore implements OwnershipStore {
   > {
     const table = this.database.shard(shard);
     const now = this.database.nowMillis();
-    if (!this.database.isServerChecked || (table.owner !== process.id && this.leaseEndOf(shard) >= now))
+    const isLeased = table.owner !== process.id && this.leaseEndOf(shard) >= now;
+    if (!this.database.isServerChecked || isLeased || this.isOutdated)
       return { kind: 'held', by: this.ownerOf(shard, table) };
     table.owner = process.id;
     table.address = process.address;
@@ -56,7 +62,12 @@ export class MemoryOwnershipStore implements OwnershipStore {
     const now = this.database.nowMillis();
     const { processes } = this.database;
     const lease = { shards: shards.map(({ shard }) => shard), untilMillis: now + leaseMillis };
-    processes.set(process.id, { ...process, lastSeenMillis: now, lease });
+    processes.set(process.id, {
+      ...process,
+      protocolVersion: this.protocolVersion,
+      lastSeenMillis: now,
+      lease,
+    });
     for (const [id, row] of processes)
       if (now - row.lastSeenMillis > processForgottenMillis) processes.delete(id);
     return shards
@@ -68,11 +79,13 @@ export class MemoryOwnershipStore implements OwnershipStore {
   async countRenewal(): ReturnType<OwnershipStore['countRenewal']> {
     const { database } = this;
     if (database.identity.actor !== this.identity.actor) return undefined;
+    if (database.isServerChecked && this.isOutdated) return undefined;
     if (database.isServerChecked) database.renewals += 1;
     return {
       renewals: database.renewals,
       serverStart: String(database.serverStart),
       isServerChecked: database.isServerChecked && database.loss === undefined,
+      protocolInUse: database.protocol.inUse,
     };
   }
 
@@ -98,7 +111,11 @@ export class MemoryOwnershipStore implements OwnershipStore {
   async processes(): Promise<readonly ProcessRow[]> {
     const now = this.database.nowMillis();
     return [...this.database.processes]
-      .map(([id, { lastSeenMillis, lease: _, ...row }]) => ({ ...row, id, ageMillis: now - lastSeenMillis }))
+      .map(([id, { lastSeenMillis, lease: _lease, protocolVersion: _version, ...row }]) => ({
+        ...row,
+        id,
+        ageMillis: now - lastSeenMillis,
+      }))
       .sort((a, b) => compareBytes(a.id, b.id));
   }
 

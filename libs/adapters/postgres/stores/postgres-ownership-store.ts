@@ -11,6 +11,7 @@ import { int2Array, int8Array } from '../protocol/binary-array.js';
 import type { Statement, Row } from '../protocol/binary-query.js';
 import { isServerChecked } from '../requirements/server-check.js';
 import { readActors, writeActors } from '../shard-actors.js';
+import { protocolInUse, statesProtocol } from './postgres-protocol-store.js';
 import type { StoreContext } from './store-context.js';
 import type { StorePool } from './store-pool.js';
 
@@ -71,7 +72,7 @@ const takeOverShard: Statement = {
     update atoll.shard_owner
     set owner = $2, owner_address = $3, owner_epoch = owner_epoch + 1, lease_until = ${leaseEnd('$4')}
     where shard = $1::int2 and (owner = $2 or ${leaseOfShard('for share')} < clock_timestamp())
-      and ${isServerChecked}
+      and ${isServerChecked} and ${statesProtocol}
     returning owner_epoch`,
 };
 
@@ -129,9 +130,9 @@ const countOneRenewal: Statement = {
   text: `
     update atoll.region_identity
     set renewals = renewals + case when server_started_at = pg_postmaster_start_time() then 1 else 0 end
-    where actor = $1
+    where actor = $1 and ${statesProtocol}
     returning renewals, server_started_at = pg_postmaster_start_time() and loss is null,
-      extract(epoch from pg_postmaster_start_time())::text`,
+      extract(epoch from pg_postmaster_start_time())::text, ${protocolInUse}`,
 };
 
 const readDrained: Statement = {
@@ -234,7 +235,12 @@ export class PostgresOwnershipStore implements OwnershipStore {
   async countRenewal(): ReturnType<OwnershipStore['countRenewal']> {
     const [row] = await this.context.brief.run(countOneRenewal, [this.context.identity.actor]);
     return (
-      row && { renewals: Number(row[0]), isServerChecked: row[1] === true, serverStart: row[2] as string }
+      row && {
+        renewals: Number(row[0]),
+        isServerChecked: row[1] === true,
+        serverStart: row[2] as string,
+        protocolInUse: Number(row[3]),
+      }
     );
   }
 

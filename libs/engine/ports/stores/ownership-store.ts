@@ -51,6 +51,8 @@ export interface Renewal {
   /** An opaque value that differs after each start of the database server. */
   readonly serverStart: string;
   readonly isServerChecked: boolean;
+  /** See `StoredProtocol.inUse`. */
+  readonly protocolInUse: number;
 }
 
 /**
@@ -64,6 +66,7 @@ export interface OwnershipStore {
   /**
    * Takes a shard whose lease has expired by the database's clock, or that this process owns already.
    * Increments `ownerEpoch`. After a start of the server, all shards are held until `RegionDatabase.confirm`.
+   * For a process below the protocol version in use, they are always held.
    */
   takeOver(
     shard: number,
@@ -94,9 +97,9 @@ export interface OwnershipStore {
    * Adds one to the number of lease renewals of this database. Other regions remember it, so that they
    * recognize a database that was restored (PROTOCOL §9).
    *
-   * @returns `undefined` if the region uses another database now. `isServerChecked` is false after a start of
-   *   the database server, until it is certain that no commits were lost. The number does not grow then: it
-   *   would hide the loss
+   * @returns `undefined` if the region uses another database now, or a later protocol version than this
+   *   process has. `isServerChecked` is false after a start of the database server, until it is certain that
+   *   no commits were lost. The number does not grow then: it would hide the loss
    */
   countRenewal(): Promise<Renewal | undefined>;
   /**

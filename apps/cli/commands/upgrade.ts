@@ -1,0 +1,39 @@
+import type { Command } from 'commander';
+import { RequestRejected } from '@atoll/client';
+import { finishUpgrade } from '@atoll/client/admin';
+import { CommandFailed, exitCodes } from '../terminal/exit.js';
+import { dryRunNote } from '../terminal/output.js';
+import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
+import type { Invocation } from './invocation.js';
+
+export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
+  const upgrade = cli.command('upgrade').description('a rolling upgrade of Atoll');
+  addEndpointOptions(upgrade.command('finish'))
+    .description('switch all regions to the newest protocol version; a rollback is not possible afterwards')
+    .option('--apply', 'make the change; without it, only check that all processes have the new version')
+    .action((flags: EndpointFlags & { readonly apply?: boolean }) =>
+      invocation.run(async (output) => {
+        const region = await connectRegion(flags);
+        const result = await finishUpgrade(region, { dryRun: flags.apply !== true }).catch(
+          (error: unknown) => {
+            if (!(error instanceof RequestRejected) || error.code !== 'route_not_found') throw error;
+            const message = `an earlier version of Atoll still runs in ${region.region}: replace all of its processes first`;
+            throw new CommandFailed(exitCodes.rejected, message, { cause: error });
+          },
+        );
+        const { applied, protocolVersion, pendingIn } = result;
+        const version = `protocol version ${protocolVersion}`;
+        output.answer(result, () => {
+          if (pendingIn.length === 0)
+            return output.say(`the upgrade is finished: all regions use ${version}`);
+          if (applied)
+            return output.say(
+              `the switch to ${version} is made. These regions follow when they reach ${result.region}: ${pendingIn.join(', ')}`,
+            );
+          output.say(`all processes can use ${version}. After the switch, a rollback is not possible`);
+          output.say(dryRunNote);
+        });
+        return applied && pendingIn.length > 0 ? exitCodes.notConverged : exitCodes.ok;
+      }),
+    );
+}

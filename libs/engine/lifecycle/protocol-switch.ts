@@ -1,0 +1,172 @@
+/**
+ * Ends a rolling upgrade. Until then, all processes write in the protocol version of the previous release, so
+ * that release can run beside them, and can return in a rollback (PROTOCOL §12).
+ *
+ * Each database stores the version in use. `finish` checks all regions, and switches only its own database.
+ * The other databases `follow` when they next ask for its state, which `DatabaseGuard` does every few
+ * seconds. So an interrupted command leaves nothing to repeat, and a restored backup needs no command.
+ *
+ *     created by the previous release ──► 1 ────── finish, or another region has switched ──► 2, switched
+ *                                         ▲                                                   ▲
+ *                                         │ another region has 1, and this                    │
+ *                                         │ database has created no event                     │
+ *     created by this release ──────────► 2 ──────────────────────────────────────────────────┘
+ */
+import { OperatingError } from '@atoll/core/errors.js';
+import { sleep } from '../ports/clock.js';
+import type { Heartbeat } from '../ports/peers.js';
+import type { DatabaseResponse } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import { ignoreStorageErrors } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { askAboutDatabases, hasIntactDatabase, type DatabaseResponses } from './ask-about-databases.js';
+import type { RegionLifecycle } from './region-lifecycle.js';
+
+/**
+ * The `StoredProtocol` of a region. `version` is that of the responding process. `hasOlderProcess`: a running
+ * process of the region has an earlier one.
+ */
+export type RegionProtocol = NonNullable<DatabaseResponse['protocol']>;
+
+/** How far an upgrade to the protocol version of this process has come. */
+export interface UpgradeProgress {
+  readonly version: number;
+  /** The regions that write in this version. */
+  readonly doneIn: readonly string[];
+  /** The regions that have responded with an earlier version in use. */
+  readonly pendingIn: readonly string[];
+  /** The regions in which a process has an earlier version. */
+  readonly olderIn: readonly string[];
+}
+
+export interface ProtocolSwitchParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
+  readonly peerRequests: Pick<PeerRequests, 'send'>;
+}
+
+const requestMillisMax = 2_000;
+const pollMillis = 250;
+
+const ofFirstVersion: RegionProtocol = { inUse: 1, isSwitched: false, version: 1, hasOlderProcess: false };
+
+export function upgradeProgress(
+  ownRegion: string,
+  own: RegionProtocol,
+  responses: DatabaseResponses,
+): UpgradeProgress {
+  const { version } = own;
+  const all = new Map([[ownRegion, own]]);
+  for (const [region, { protocol = ofFirstVersion }] of responses) all.set(region, protocol);
+  const regionsWith = (matches: (state: RegionProtocol) => boolean): readonly string[] =>
+    [...all].flatMap(([region, state]) => (matches(state) ? region : [])).sort();
+  return {
+    version,
+    doneIn: regionsWith(({ inUse }) => inUse >= version),
+    pendingIn: regionsWith(({ inUse }) => inUse < version),
+    olderIn: regionsWith((state) => state.version < version || state.hasOlderProcess),
+  };
+}
+
+export class ProtocolSwitch {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ProtocolSwitchParts,
+  ) {}
+
+  /** @throws LogUnavailable */
+  async read(): Promise<RegionProtocol> {
+    const { log, protocol, timing } = this.context;
+    const { version } = protocol.build;
+    const [stored, hasOlderProcess] = await Promise.all([
+      log.protocol.read(),
+      log.protocol.hasProcessBelow(version, timing.leaseMillis),
+    ]);
+    return { ...stored, version, hasOlderProcess };
+  }
+
+  /**
+   * Takes the protocol version of another region, as the drawing above shows.
+   *
+   * @throws LogUnavailable
+   */
+  async follow({ protocol: other = ofFirstVersion }: DatabaseResponse): Promise<void> {
+    const { log, protocol } = this.context;
+    const { oldest, version } = protocol.build;
+    if (other.inUse < oldest || other.inUse > version) return;
+    if (other.isSwitched) await this.switchTo(other.inUse);
+    else if (other.inUse < version) await log.protocol.lowerTo(other.inUse);
+  }
+
+  /**
+   * A new database that was cut off at its start has the newest version. A region of the previous release
+   * rejects its requests then, so only the heartbeats of that region show its version.
+   */
+  heartbeatReceived({ protocol: other }: Heartbeat): void {
+    const { log, protocol } = this.context;
+    if (other && other.version >= protocol.build.oldest && other.version < protocol.inUse)
+      void ignoreStorageErrors(() => log.protocol.lowerTo(other.version));
+  }
+
+  /**
+   * Runs `atoll upgrade finish`, and waits up to `waitMillis` until the other regions have followed. Without
+   * `apply` it only checks.
+   *
+   * @throws OperatingError precondition_failed if a process is older; unavailable if a region does not
+   *   respond or does not serve
+   */
+  async finish({
+    apply,
+    waitMillis,
+  }: {
+    readonly apply: boolean;
+    readonly waitMillis: number;
+  }): Promise<UpgradeProgress> {
+    const { allRegions, clock, timing } = this.context;
+    const deadlineMillis = clock.monotonicMillis() + waitMillis;
+    this.parts.lifecycle.requireServing();
+    const responses = await this.askAll();
+    let progress = await this.progress(responses);
+    this.requireReady(progress, responses);
+    if (!apply || progress.pendingIn.length === 0) return progress;
+
+    await this.switchTo(progress.version);
+    do {
+      await sleep(clock, pollMillis);
+      progress = await this.progress(await this.askAll());
+    } while (progress.doneIn.length < allRegions.length && clock.monotonicMillis() < deadlineMillis);
+    // Each process reads the version when it renews its leases.
+    await sleep(clock, timing.renewMillis);
+    return { ...progress, pendingIn: allRegions.filter((one) => !progress.doneIn.includes(one)).sort() };
+  }
+
+  private requireReady({ olderIn }: UpgradeProgress, responses: DatabaseResponses): void {
+    if (olderIn.length > 0)
+      throw new OperatingError(
+        'precondition_failed',
+        `an earlier version of Atoll still runs in ${olderIn.join(', ')}: replace all of its processes first. atoll status lists them`,
+      );
+    // A region that does not serve may renew no leases, so its database does not list its processes.
+    for (const region of this.context.peers.regions) {
+      const response = responses.get(region);
+      if (response && hasIntactDatabase(response)) continue;
+      throw new OperatingError(
+        'unavailable',
+        `region '${region}' does not ${response ? 'serve' : 'respond'}, so an earlier version of Atoll may still run there. Repeat the command when atoll status shows no problem. If the region is removed, take it out of the settings`,
+      );
+    }
+  }
+
+  private async switchTo(version: number): Promise<void> {
+    const { log, telemetry } = this.context;
+    if (await log.protocol.switchTo(version))
+      telemetry.log('info', 'the upgrade is finished, and a rollback is no longer possible', { version });
+  }
+
+  private async progress(responses: DatabaseResponses): Promise<UpgradeProgress> {
+    return upgradeProgress(this.context.identity.region, await this.read(), responses);
+  }
+
+  private askAll(): Promise<DatabaseResponses> {
+    return askAboutDatabases(this.parts.peerRequests, this.context.peers.regions, requestMillisMax);
+  }
+}
