@@ -5,9 +5,16 @@
 import { findPrograms } from '../libs/devstack/programs/find-programs.js';
 import { programs } from '../libs/devstack/programs/programs.js';
 
+/** @import { ProgramName } from '../libs/devstack/programs/programs.js' */
+
+const command = process.argv.slice(2).join(' ');
+/** @type {ProgramName[]} */
+const unneeded = [];
 // Wine is large, and only one part of `test:long` needs it.
-const needsWine = /\bwindows\b|test:long( -\S+)*$/.test(process.argv.slice(2).join(' '));
-const names = /** @type {(keyof typeof programs)[]} */ (Object.keys(programs));
-const { missing } = await findPrograms(names.filter((name) => name !== 'wine' || needsWine));
+if (!/\bwindows\b|test:long( -\S+)*$/.test(command)) unneeded.push('wine', 'ld', 'unzip', 'zstd');
+if (!/\bbench\b.*\bhaproxy\b/.test(command)) unneeded.push('haproxy');
+
+const names = /** @type {ProgramName[]} */ (Object.keys(programs));
+const { missing } = await findPrograms(names.filter((name) => !unneeded.includes(name)));
 const packages = missing.flatMap(({ name }) => programs[name].packages.debian ?? []);
 process.stdout.write(`${[...new Set(packages)].join(' ')}\n`);

@@ -14,7 +14,17 @@ import { root } from './node.mjs';
  *
  * @type {import('../libs/devstack/programs/programs.js').ProgramName[]}
  */
-const onlyForSomeTests = ['go', 'python', 'prometheus', 'promtool', 'nginx', 'chromium', 'helm', 'strace'];
+const onlyForSomeTests = [
+  'go',
+  'python',
+  'prometheus',
+  'promtool',
+  'nginx',
+  'chromium',
+  'helm',
+  'strace',
+  'jq',
+];
 
 /** @param {string} server */
 const isExternal = (server) =>

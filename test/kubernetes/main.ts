@@ -38,7 +38,7 @@ async function downloadKafka(): Promise<string> {
 async function run(chosen: readonly string[]): Promise<number> {
   const { cni, ...programs } = await providePrograms([
     ...(['kubernetes', 'kubectl', 'etcd', 'helm', 'cni'] as const),
-    ...(['dnsmasq', 'docker', 'postgres', 'java'] as const),
+    ...(['dnsmasq', 'docker', 'postgres', 'java', 'ip', 'curl', 'openssl'] as const),
   ]);
   const folder = await mkdtemp(join(tmpdir(), 'atoll-node-'));
   try {

@@ -1,5 +1,6 @@
 /**
  * Every program that the development stack and this repository need, besides those of any Unix system.
+ * `test/conventions/called-programs.spec.ts` fails if code calls another one.
  *
  * This folder is plain JavaScript, because the repository's scripts use it before anything is compiled.
  */
@@ -31,7 +32,8 @@ const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `$
 /**
  * @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus'
  *   | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd'
- *   | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'strace' | 'wine'} ProgramName
+ *   | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'strace' | 'git' | 'jq' | 'curl' | 'openssl'
+ *   | 'ip' | 'haproxy' | 'wine' | 'ld' | 'unzip' | 'zstd'} ProgramName
  */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
@@ -215,12 +217,74 @@ export const programs = {
     places: [],
     packages: { debian: 'strace' },
   },
+  git: {
+    title: 'Git',
+    usedFor: 'lists the files of the repository, and checks out the last release, in tests',
+    commands: ['git'],
+    places: [],
+    packages: { debian: 'git', homebrew: 'git' },
+  },
+  jq: {
+    title: 'jq',
+    usedFor: 'runs the commands of the page on deploys in a test',
+    commands: ['jq'],
+    places: [],
+    packages: { debian: 'jq', homebrew: 'jq' },
+  },
+  curl: {
+    title: 'curl',
+    usedFor: 'sends requests and downloads files in tests',
+    commands: ['curl'],
+    places: [],
+    packages: { debian: 'curl' },
+  },
+  openssl: {
+    title: 'OpenSSL',
+    usedFor: 'runs the commands of the Kubernetes page in a test',
+    commands: ['openssl'],
+    places: [],
+    packages: { debian: 'openssl' },
+  },
+  ip: {
+    title: 'ip',
+    usedFor: 'sets up the network of the pods of a test',
+    commands: ['ip'],
+    places: ['/usr/sbin'],
+    packages: { debian: 'iproute2' },
+  },
+  haproxy: {
+    title: 'HAProxy',
+    usedFor: 'queues requests in a benchmark',
+    commands: ['haproxy'],
+    places: ['/usr/sbin'],
+    packages: { debian: 'haproxy', homebrew: 'haproxy' },
+  },
   wine: {
     title: 'Wine',
     usedFor: 'runs a Windows Node in a test',
     commands: ['wine'],
     places: [],
-    // With the tools that add Node to it.
-    packages: { debian: 'wine binutils curl unzip zstd' },
+    packages: { debian: 'wine' },
+  },
+  ld: {
+    title: 'ld',
+    usedFor: 'links a DLL that is missing in Wine',
+    commands: ['ld'],
+    places: [],
+    packages: { debian: 'binutils' },
+  },
+  unzip: {
+    title: 'unzip',
+    usedFor: 'unpacks Node for Wine',
+    commands: ['unzip'],
+    places: [],
+    packages: { debian: 'unzip' },
+  },
+  zstd: {
+    title: 'zstd',
+    usedFor: 'unpacks Node for Wine',
+    commands: ['zstd'],
+    places: [],
+    packages: { debian: 'zstd' },
   },
 };

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { repositoryRoot } from '../../paths.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { until } from '../region/regions.js';
@@ -14,13 +15,14 @@ import { freeAddress } from '../servers.js';
  * @returns its `host:port`
  */
 export async function startHaproxy({ onEnd }: BenchmarkContext, http: string): Promise<string> {
+  const { haproxy } = await providePrograms(['haproxy']);
   const page = readFileSync(join(repositoryRoot, 'docs', 'operating', 'load-balancers.md'), 'utf8');
   const [, documented = ''] = /```haproxy\n(.*?)```/s.exec(page) ?? [];
   const address = await freeAddress();
   const directory = mkdtempSync(join(tmpdir(), 'atoll-haproxy-'));
   const file = join(directory, 'haproxy.cfg');
   writeFileSync(file, documented.replace('bind :7410', `bind ${address}`).replaceAll('10.0.0.1:7410', http));
-  const proxy = spawn('haproxy', ['-db', '-f', file], { stdio: ['ignore', 'ignore', 'inherit'] });
+  const proxy = spawn(haproxy.path, ['-db', '-f', file], { stdio: ['ignore', 'ignore', 'inherit'] });
   onEnd(async () => {
     if (proxy.pid !== undefined && proxy.kill('SIGKILL')) await once(proxy, 'exit');
     rmSync(directory, { recursive: true });

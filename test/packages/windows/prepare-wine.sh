@@ -8,11 +8,6 @@ wine=$1
 package=nodejs-22.22.2-h80d1838_0.conda
 hash=cfc634e30f0a8346eff67d9f49590c41d906907bb0cf34b8ef92a28b65c7c72a
 
-if ! hash curl ld unzip zstd; then
-  echo 'Install the missing tools: apt-get install binutils curl unzip zstd' >&2
-  exit 1
-fi
-
 "$wine" winecfg -v win10
 cd "$WINEPREFIX/drive_c"
 

@@ -47,7 +47,7 @@ async function installForWindows(folder: string): Promise<void> {
 }
 
 beforeAll(async () => {
-  wine = new Wine((await providePrograms(['wine'])).wine.path);
+  wine = new Wine((await providePrograms(['wine', 'curl', 'ld', 'unzip', 'zstd'])).wine.path);
   await wine.prepare();
   await writeProjectOfReadme(wine.project);
   await installForWindows(wine.project);
