@@ -28,7 +28,8 @@ const steps = [
         'warn',
         '--cache',
         '--cache-location',
-        cache('prettier', '.prettier-cache'),
+        // Not the default file, which each run of Prettier without `--cache` deletes.
+        cache('atoll-prettier.json'),
       ],
     ],
   },

@@ -42,7 +42,9 @@ const scripts = {
   build: { run: 'scripts/build.mjs' },
   check: { run: 'scripts/check.mjs' },
   lint: { run: 'scripts/check.mjs lint' },
-  format: { run: 'node_modules/prettier/bin/prettier.cjs --write .' },
+  format: {
+    run: 'node_modules/prettier/bin/prettier.cjs --write . --cache --cache-location node_modules/.cache/atoll-prettier.json',
+  },
   pack: { run: 'scripts/pack.mjs' },
   release: { run: 'scripts/release/main.mjs' },
   'missing-packages': { run: 'scripts/missing-packages.mjs' },
