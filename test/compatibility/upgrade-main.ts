@@ -1,6 +1,7 @@
 /**
- * `node scripts/run.mjs test:upgrade [REF] [--rate N]`: starts regions of the released commit, or of REF. Under a
- * load of N requests per second, it upgrades a region, rolls it back, upgrades all regions, and makes the switch.
+ * `node scripts/run.mjs test:upgrade [REF] [--rate N]`: starts regions of the released commit, or of REF.
+ * Under a load of N requests per second, it upgrades a region, rolls it back, upgrades all regions, and makes
+ * the switch.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';

@@ -4,9 +4,15 @@ import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
 import type { StoredProtocol } from '@atoll/engine/ports/stores/protocol-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
+import type { ObservedWorld } from '../checks/observed-world.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { SimProcess } from './sim-process.js';
-import type { SimWorld } from './sim-world.js';
+import type { Shape } from './swarm.js';
+
+interface UpgradedWorld extends ObservedWorld {
+  readonly shape: Shape;
+  processesOf(region: string): readonly SimProcess[];
+}
 
 const previous: ProtocolRange = { version: ownProtocol.oldest, oldest: ownProtocol.oldest };
 
@@ -28,7 +34,7 @@ export class SimUpgrade {
   private readonly hadOldData = new WeakSet<MemoryDatabase>();
 
   constructor(
-    private readonly world: SimWorld,
+    private readonly world: UpgradedWorld,
     private readonly random: SeededRandom,
   ) {}
 
