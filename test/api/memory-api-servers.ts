@@ -70,6 +70,8 @@ type OpenLog = (options: Omit<PostgresEventLogOptions, 'url'>) => Promise<Postgr
 interface Overrides {
   readonly deployment?: string;
   readonly timing?: Partial<Timing>;
+  /** Starts us and eu without a link between them, until `heal`. */
+  readonly isCut?: boolean;
   readonly authOf?: (region: string) => Pick<GuardedPorts, 'auth' | 'tokenAuth'>;
 }
 
@@ -135,6 +137,7 @@ export class MemoryApiServers {
   ) {
     this.clusters = new MemoryClusters({ regions, shards, clock: systemClock, links: this.links });
     this.network = new MemoryNetwork({ regions, clock: systemClock, links: this.links });
+    if (overrides.isCut) this.cut();
   }
 
   /**

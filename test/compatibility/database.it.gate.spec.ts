@@ -2,9 +2,10 @@ import { expect, it } from 'vitest';
 import { verify } from '@atoll/client/admin';
 import { execute } from '../integration/own-database.js';
 import { passDay } from '../integration/retention/pass-days.js';
+import { askAgain, recordAnswers, type Answers, type Database } from './database-answers.js';
 import { byTag, entityOf, like, readEntities, update, wait } from './example-data.js';
-import { dumpExampleDatabases } from './example-databases.js';
-import { allVersions, expectReadable, Fixture } from './fixtures.js';
+import { dumpExampleDatabases, earlier } from './example-databases.js';
+import { advice, allVersions, expectReadable, Fixture } from './fixtures.js';
 import { createDatabase, withRegions, type PostgresRegions } from './postgres-regions.js';
 import schema from './schema.js';
 
@@ -31,6 +32,45 @@ async function restore(region: string, dump: string): Promise<string> {
   await execute(database.url, adoptServer);
   return database.url;
 }
+
+/**
+ * Starts each region as it was at the time of its dump: with the same schema, and without the other region.
+ * So pending events stay pending, and a region cannot get from its peer what it fails to read.
+ */
+async function withEachDatabase(
+  version: number | undefined,
+  ask: (database: Database, region: 'us' | 'eu') => Promise<Answers>,
+): Promise<Record<'us' | 'eu', Answers>> {
+  const { sql } = await dumps.read(version);
+  const urls = { us: await restore('us', sql.us), eu: await restore('eu', sql.eu) };
+  // The mutation ids of a dump must not expire, however old it is.
+  const options = { isCut: true, timing: { mutationRetentionMillis: Date.now() } };
+  const askBoth = async ({ servers }: PostgresRegions) => {
+    const askIn = async (region: 'us' | 'eu'): Promise<Answers> => {
+      const { app, process } = servers.at(region);
+      const published = (type: string) => servers.clusters.cluster(region).published.get(type);
+      return ask({ base: await app.getUrl(), url: urls[region], process, published }, region);
+    };
+    return { us: await askIn('us'), eu: await askIn('eu') };
+  };
+  return withRegions(urls, { us: earlier, eu: schema }, askBoth, options);
+}
+
+const answers = new Fixture('database-answers.json.gz', () => withEachDatabase(undefined, recordAnswers));
+
+it.for(allVersions)(
+  'gives the answers that protocol version %i gave from its databases',
+  { timeout: 400_000 },
+  async (version) => {
+    const recorded = await answers.read(version);
+    await withEachDatabase(version, async (database, region) => {
+      const given = await askAgain(database, recorded[region]);
+      // A later version may add properties, but no items to a list.
+      expect(given, `In ${region}. ${advice.unreadable}`).toMatchObject(recorded[region]);
+      return given;
+    });
+  },
+);
 
 async function writeAndVerify(
   { us, eu, admins, converge }: PostgresRegions,

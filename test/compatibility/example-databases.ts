@@ -37,7 +37,7 @@ async function untilRowsIn(url: string, tables: readonly string[]): Promise<void
 }
 
 /** An earlier release of us, with another policy for `rank` and other options for `memo`. */
-const earlier = defineAtoll({
+export const earlier = defineAtoll({
   entities: {
     ...schema.entities,
     draft: entity({ fields: { likes: counter(), rank: counter() } }),

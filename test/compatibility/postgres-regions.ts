@@ -1,6 +1,7 @@
 import { expect, onTestFinished } from 'vitest';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import type { Timing } from '@atoll/engine/ports/limits.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { Atoll } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
@@ -28,6 +29,7 @@ export async function withRegions<T>(
   urls: Readonly<Record<string, string>>,
   schemas: Readonly<Record<string, Atoll>>,
   work: (regions: PostgresRegions) => Promise<T>,
+  { isCut = false, timing = {} }: { readonly isCut?: boolean; readonly timing?: Partial<Timing> } = {},
 ): Promise<T> {
   const logs: PostgresEventLog[] = [];
   const servers = await MemoryApiServers.onPostgres(
@@ -38,7 +40,7 @@ export async function withRegions<T>(
       await log.createTypeViews([...options.types!.values()]);
       return log;
     },
-    { limits: { checkpointEvents: 4 }, timing: timingOfTests, authOf },
+    { limits: { checkpointEvents: 4 }, timing: { ...timingOfTests, ...timing }, authOf, isCut },
   );
   const admins = await Promise.all(
     Object.keys(schemas).map(async (region) =>
