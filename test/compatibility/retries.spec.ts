@@ -5,37 +5,29 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { mutationIdCells } from '@atoll/adapters/postgres/mutation-columns.js';
-import { callHttp, connectAtoll, type Session } from '@atoll/client';
+import { callHttp } from '@atoll/client';
 import { RequestIds } from '@atoll/client/internal';
-import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { joinResult, splitResult } from '@atoll/region/writes/result-shares.js';
-import { defineAtoll, type Atoll } from '@atoll/schema';
-import { MemoryApiServers } from '../api/memory-api-servers.js';
+import { defineAtoll } from '@atoll/schema';
 import { useFastClock } from '../fast-clock.js';
 import { like, writeEachField } from './example-data.js';
+import {
+  codeOf,
+  compensate,
+  declined,
+  innerSteps,
+  reserved,
+  runRequests,
+  uniqueAccounts,
+  units,
+  type Handlers,
+} from './example-requests.js';
 import { advice, allVersions, Fixture } from './fixtures.js';
 import schema from './schema.js';
 
 useFastClock();
-
-type Handlers = Readonly<Record<string, (session: Session<typeof schema>) => unknown>>;
-
-const units = (id: string, by = 1) => ({ type: 'stock', id, field: 'units', by }) as const;
-const reserved = { ...units('a'), forMillis: 86_400_000 };
-const declined = { work: () => Promise.reject(new Error('declined')), isRejection: () => true };
-const compensate = async () => undefined;
-const codeOf = (error: { readonly code?: string }) => error.code ?? 'declined';
-
-/** Work with steps of its own. */
-const innerSteps = (session: Session<typeof schema>) => ({
-  async work() {
-    await session.item.change('1', [like]);
-    return [session.newId(), session.headersFor('pay')['idempotency-key']];
-  },
-  isRejection: () => false,
-});
 
 /** Only add handlers, at the end: the fixtures of all versions are compared with their results. */
 const eventual: Handlers = {
@@ -77,15 +69,6 @@ const eventual: Handlers = {
     session.withReservation('seat', reserved, { ...declined, compensate }).catch(codeOf),
 };
 
-const uniqueAccounts = (session: Session<typeof schema>) =>
-  session.unique({
-    type: 'account',
-    fields: ['email'],
-    claims: 'claim',
-    prefix: 'users:',
-    secret: 's'.repeat(32),
-  });
-
 const strong: Handlers = {
   async transaction(session) {
     const changes = ['a:2', 'a:1'].map((id) => ({ type: 'account', id, change: [like] }) as const);
@@ -103,42 +86,6 @@ const strong: Handlers = {
     await accounts.delete('users:1');
   },
 };
-
-/** Runs each handler as a request, and returns its result and what a retry finds of its writes. */
-async function runRequests(declared: Atoll, handlers: Handlers) {
-  const servers = await MemoryApiServers.ofDeployment('default', declared, ['us']);
-  const regions = { us: (await servers.listen('us')).base };
-  const atoll = connectAtoll<typeof schema>({ regions, nearest: 'us', timeoutMillis: 60_000 });
-  // Writes without a purpose cause warnings.
-  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  onTestFinished(async () => {
-    warn.mockRestore();
-    atoll.close();
-    await servers.stop();
-  });
-  await expect.poll(() => servers.at('us').health.isReady()).toBe(true);
-  const writesOf = (key: string) =>
-    servers.databases
-      .get('us')!
-      .shards.flatMap(({ events }) => [...events.values()].flat())
-      .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!)
-      .filter(({ mutation }) => mutation?.id.startsWith(`${key}.`));
-  const requests: Record<string, unknown> = {};
-  for (const [name, handle] of Object.entries(handlers)) {
-    const key = name.replaceAll(' ', '-');
-    const result = await handle(atoll.session({ request: { key, user: 'ada', content: null } }));
-    const events = writesOf(key);
-    const writes = events.map(({ entity, mutation, note = '', resultShare }) => {
-      const ofCommand = events.filter((event) => event.mutation?.id === mutation?.id);
-      const stored = resultShare ? joinResult(ofCommand.map((event) => event.resultShare!)) : '';
-      // The message of an error can change.
-      const detail = note.replace(/^([^:]+: \w+: ).*/s, '$1') + stored;
-      return `${entity.type}/${entity.id} ${mutation?.id} ${mutation?.digest} ${detail}`.trim();
-    });
-    requests[name] = { result: result ?? null, writes: writes.sort() };
-  }
-  return requests;
-}
 
 const senders = [
   { key: '"quoted"', user: 7, content: { b: [1.5, 'ü😀', null], a: new Date(0) } },
