@@ -1,0 +1,57 @@
+/**
+ * A fixture is what a released build has written. If it is recorded again, the other tests pass although
+ * this build no longer reads the data of that release.
+ */
+import { hash } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { repositoryRoot } from '../paths.js';
+
+/** The SHA-256 of each file in `fixtures`. Only add to this list. */
+const pinned: Readonly<Record<string, string>> = {
+  'protocol-1/api.json.gz': '749f613ddd0719e2a61f17efe27714a368c1cabe3f66426ba9bfa820fb755659',
+  'protocol-1/browser.json': '8208a7bce6be0b032d9c387de9721211c4aeea4f4b8a550f19434aecad3d3d10',
+  'protocol-1/database-answers.json.gz': 'c1465465407afad86a7dc31d15a39cccce1f6a1ba455ae0259c1cff90f6fe3b2',
+  'protocol-1/databases.json.gz': 'be933066a1171c651fc84ed8de393b16b0a98e115354525130e1b402840e929c',
+  'protocol-1/derived-ids.json': '337c0502a5d369e12b777a2a001fd0def1b649340963d9ebe1e66c1c915cc549',
+  'protocol-1/event.json': '69130a57f23675540fcbe149636cf0ab488d1c9fb1cb8b1cfc0426ceff8fe03f',
+  'protocol-1/hashes.json': 'e70ca4aa3867131e03850b1254914c7af2084fa7c324de546c9f4bca6f8ae37f',
+  'protocol-1/http-api.json.gz': 'd0b98d6d83a19a647595d32a334164077d71eeb92e738c558466977d297cb1b2',
+  'protocol-1/kafka-and-tokens.json': '83137152ef08b202c509d87e48c15c63d59b99750b08eb31597d4aa4e8cfa7aa',
+  'protocol-1/messages.json': '7550050f4d36698fb7aa7cfdc7bee677c182a9af8651e5ab47acbd4d040aa889',
+  'protocol-1/migrations.json': '8d851f4c5f9942c351c9465acb1065175049d596f28a8405c93eb79e327ee721',
+  'protocol-1/result-shares.json': 'bfc3383487d673f566dd82e5042680439cea8f55520687a478fc0837b9bb9dd5',
+  'protocol-1/retries.json': '7f10b2384e978d62639755dd2f3eecd8ee9e6c3c50250d5ceba815408b5d75d8',
+  'protocol-1/services.json': '373ee8451643d9faa580bfa03875e8c9f77d77fc9c9250930e183fd6c5f1d8cc',
+  'protocol-1/shared-requests.json': 'bc9d6ed207e20b5d967090f3fb79004ea54ee54ca230740070d973e63ae625a7',
+  'protocol-1/signed-calls.json': '2263bd8461fcc58bfe61524709e2e3ef0fb74afc29386d785cc1425212a44e2c',
+  'protocol-1/steps.json': '67057bf1039013b8d95a201b78de6000202a4961f23e0ebd38f163953ec22ae9',
+  'protocol-1/strong-steps.json': '348d7d150509a808c9a58ad56244a722e30127e4d5991ddf11e92e162dc8afcf',
+  'protocol-1/unique-retries.json': 'aa7ece745dcc31c077db452727ad4770b292fd375fe9229acefe1f33e9dfb2de',
+  'protocol-1/verification.json': '1e09b5f5c8dca89a9def13da39f38c7a9570da655768f572cab6cbb887386e2d',
+};
+
+const folder = join(repositoryRoot, 'test/compatibility/fixtures');
+
+/** Leaves out hidden files, such as the `.DS_Store` of macOS. */
+const namesIn = (path: string): readonly string[] =>
+  readdirSync(path).filter((name) => !name.startsWith('.'));
+
+const hashes: Readonly<Record<string, string>> = Object.fromEntries(
+  namesIn(folder)
+    .flatMap((version) => namesIn(join(folder, version)).map((name) => `${version}/${name}`))
+    .map((file) => [file, hash('sha256', readFileSync(join(folder, file)))]),
+);
+
+it('keeps the bytes of each pinned fixture', () => {
+  const advice =
+    'These fixtures were edited or removed. Restore them, and keep their hashes. Record a new form in a new file. See "Frozen formats" in CONTRIBUTING.md';
+  const changed = Object.keys(pinned).filter((file) => hashes[file] !== pinned[file]);
+  expect(changed, advice).toEqual([]);
+});
+
+it('pins each fixture', () => {
+  const added = Object.fromEntries(Object.entries(hashes).filter(([file]) => !(file in pinned)));
+  expect(added, 'These fixtures are new. Add them to "pinned" in this file').toEqual({});
+});
