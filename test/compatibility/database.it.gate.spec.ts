@@ -5,7 +5,7 @@ import { passDay } from '../integration/retention/pass-days.js';
 import { askAgain, recordAnswers, type Answers, type Database } from './database-answers.js';
 import { byTag, entityOf, like, readEntities, update, wait } from './example-data.js';
 import { dumpExampleDatabases, earlier } from './example-databases.js';
-import { advice, allVersions, expectReadable, Fixture } from './fixtures.js';
+import { advice, expectReadable, Fixture } from './fixtures.js';
 import { createDatabase, withRegions, type PostgresRegions } from './postgres-regions.js';
 import schema from './schema.js';
 
@@ -38,7 +38,7 @@ async function restore(region: string, dump: string): Promise<string> {
  * So pending events stay pending, and a region cannot get from its peer what it fails to read.
  */
 async function withEachDatabase(
-  version: number | undefined,
+  version: string | undefined,
   ask: (database: Database, region: 'us' | 'eu') => Promise<Answers>,
 ): Promise<Record<'us' | 'eu', Answers>> {
   const { sql } = await dumps.read(version);
@@ -58,10 +58,11 @@ async function withEachDatabase(
 
 const answers = new Fixture('database-answers.json.gz', () => withEachDatabase(undefined, recordAnswers));
 
-it.for(allVersions)(
-  'gives the answers that protocol version %i gave from its databases',
+it.for(dumps.versions)(
+  'gives the answers that protocol version %s gave from its databases',
   { timeout: 400_000 },
   async (version) => {
+    expect(answers.versions, 'Record the answers together with each new dump').toContain(version);
     const recorded = await answers.read(version);
     await withEachDatabase(version, async (database, region) => {
       const given = await askAgain(database, recorded[region]);
@@ -89,8 +90,8 @@ async function writeAndVerify(
     .toMatchObject({ outcome: 'equal', findings: [], skipped: [] });
 }
 
-it.for(allVersions)(
-  'migrates, reads and continues the databases of protocol version %i, also with further columns',
+it.for(dumps.versions)(
+  'migrates, reads and continues the databases of protocol version %s, also with further columns',
   { timeout: 400_000 },
   async (version) => {
     const { entities, sql } = await dumps.read(version);

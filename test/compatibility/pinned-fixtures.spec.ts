@@ -30,6 +30,9 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-1/strong-steps.json': '348d7d150509a808c9a58ad56244a722e30127e4d5991ddf11e92e162dc8afcf',
   'protocol-1/unique-retries.json': 'aa7ece745dcc31c077db452727ad4770b292fd375fe9229acefe1f33e9dfb2de',
   'protocol-1/verification.json': '1e09b5f5c8dca89a9def13da39f38c7a9570da655768f572cab6cbb887386e2d',
+  'protocol-2/http-api.json.gz': 'ed904bac57ae46e4af1d038da5afb773d07f8328e6e97bcb37d284ce6ee60b47',
+  'protocol-2/messages.json': '24e087a7acd1c37812ef54f83d00a2a3f7e08c43957dac1757941d3fa251ec36',
+  'protocol-2/migrations.json': '11c9b4e952aaecaa243f36d19729644a9d4e7106b6d6277915c2ba9c73306e78',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

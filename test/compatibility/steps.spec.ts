@@ -21,7 +21,7 @@ import {
   type ExampleSession,
   type Handlers,
 } from './example-requests.js';
-import { advice, allVersions, Fixture } from './fixtures.js';
+import { advice, Fixture } from './fixtures.js';
 import schema from './schema.js';
 
 useFastClock();
@@ -242,12 +242,12 @@ describe.for([
 ] as const)('%s', ([name, handlers, declared]) => {
   const fixture = new Fixture(`${name}.json`, () => runRequests(declared, handlers, timeoutMillis));
 
-  it.for(allVersions)('have the ids, digests and notes of protocol version %i', async (version) => {
+  it.for(fixture.versions)('have the ids, digests and notes of protocol version %s', async (version) => {
     const recorded = await fixture.read(version);
     expect(await fixture.produce(), advice.unreadable).toMatchObject(recorded);
   });
 
-  it('are all in the fixture of this protocol version', async () => {
+  it('are all in the newest fixture', async () => {
     expect(Object.keys(await fixture.read()), advice.changed).toEqual(Object.keys(handlers));
   });
 });
