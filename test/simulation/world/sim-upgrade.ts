@@ -7,10 +7,8 @@ import { BrokenInvariant } from '../checks/commit-checks.js';
 import type { ObservedWorld } from '../checks/observed-world.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { SimProcess } from './sim-process.js';
-import type { Shape } from './swarm.js';
 
 interface UpgradedWorld extends ObservedWorld {
-  readonly shape: Shape;
   processesOf(region: string): readonly SimProcess[];
 }
 
