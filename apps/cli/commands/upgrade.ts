@@ -26,11 +26,9 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
         output.answer(result, () => {
           if (pendingIn.length === 0)
             return output.say(`the upgrade is finished: all regions use ${version}`);
-          if (applied)
-            return output.say(
-              `the switch to ${version} is made. These regions follow when they reach ${result.region}: ${pendingIn.join(', ')}`,
-            );
-          output.say(`all processes can use ${version}. After the switch, a rollback is not possible`);
+          output.say(`not switched to ${version}: ${pendingIn.join(', ')}`);
+          if (applied) return output.say(`these regions follow when they reach ${result.region}`);
+          output.say('after the switch, a rollback is not possible');
           output.say(dryRunNote);
         });
         return applied && pendingIn.length > 0 ? exitCodes.notConverged : exitCodes.ok;

@@ -38,7 +38,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   upgrade: (version) => ({
     summary: `The upgrade to ${version} has not finished`,
-    effect: `The regions write only what the previous version of Atoll can read. Corrections that wait: ${awaitedCorrections.join('; ') || 'none'}.`,
+    effect: `Until its switch, a region writes only what the previous version of Atoll can read. Corrections that wait: ${awaitedCorrections.join('; ') || 'none'}.`,
   }),
 };
 

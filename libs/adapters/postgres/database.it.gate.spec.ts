@@ -276,6 +276,14 @@ describe('migrations', () => {
     expect(await (await open()).protocol.read()).toEqual({ inUse: 1, isSwitched: false });
   });
 
+  test('make a running process restart if a restore has undone one', async () => {
+    let restarts = 0;
+    const log = await open({ onOtherDatabase: () => (restarts += 1) });
+    await sql.query('delete from atoll.migration where number > 1');
+    await expect(log.database.read()).rejects.toThrow('before the last upgrade');
+    expect(restarts).toBeGreaterThan(0);
+  });
+
   test('skip a takeover of version 1 that has waited for the switch', async () => {
     const { protocol } = await open();
     await protocol.lowerTo(1);

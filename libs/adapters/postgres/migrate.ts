@@ -61,6 +61,17 @@ export async function migrate(client: ClientBase, steps: readonly Migration[] = 
 }
 
 /**
+ * A backup from before an upgrade can be restored while a process runs. Only a start migrates it.
+ *
+ * @throws DatabaseRejected
+ */
+export async function requireMigrated(client: ClientBase): Promise<void> {
+  const { rowCount } = await client.query(`select from atoll.migration where number = ${migrations.length}`);
+  if (rowCount === 0)
+    throw new DatabaseRejected('the database was restored to a time before the last upgrade');
+}
+
+/**
  * Commits queue behind a step that waits for their table. The limit is shorter than a lease. It is longer
  * than the default `deadlock_timeout`, after which Postgres cancels an autovacuum or ends a deadlock with a
  * commit.

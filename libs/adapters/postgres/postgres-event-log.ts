@@ -17,7 +17,7 @@ import {
   unavailable,
   mapErrors,
 } from './failures.js';
-import { migrate } from './migrate.js';
+import { migrate, requireMigrated } from './migrate.js';
 import { openRegion, PostgresRegionDatabase, requireSameDatabase, type Standby } from './region-identity.js';
 import {
   checkDatabase,
@@ -181,6 +181,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     const check = async (client: ClientBase): Promise<void> => {
       try {
         await requireSameDatabase(client, expected);
+        await requireMigrated(client);
         await serverCheck.noteConnection(client);
       } catch (error) {
         if (error instanceof DatabaseRejected) settings.onOtherDatabase();

@@ -185,13 +185,7 @@ export class DatabaseGuard {
 
   /** Checks a `database` response that any component of this process has received. */
   noteResponse(region: string, response: DatabaseResponse): void {
-    void ignoreStorageErrors(() => this.learnFrom(region, response));
-  }
-
-  /** @throws LogUnavailable */
-  private async learnFrom(region: string, response: DatabaseResponse): Promise<void> {
-    await this.stopIfRemovedIn(region, response);
-    await this.parts.protocolSwitch.follow(response);
+    void ignoreStorageErrors(() => this.stopIfRemovedIn(region, response));
   }
 
   /**
@@ -521,7 +515,8 @@ export class DatabaseGuard {
       isSignedReplacementRecord(replacementRecord, this.parts)
     )
       this.noteLoss('it has joined with another database in the meantime');
-    await this.learnFrom(region, response);
+    await this.stopIfRemovedIn(region, response);
+    await this.parts.protocolSwitch.follow(response);
     // Only the first response of each region counts, because these names have no signature.
     if (this.awaitedRegions?.delete(region) === true)
       for (const actor of actorsInResponse(response, this.parts))

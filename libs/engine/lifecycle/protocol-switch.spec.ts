@@ -99,13 +99,21 @@ describe('an upgrade', () => {
     await expect(finish()).rejects.toThrow("region 'ap' does not serve");
   });
 
-  it('reaches a region that was cut off during the switch', async () => {
+  it('reaches a region that was cut off during the switch, even if an old process runs there by then', async () => {
     await install(current);
-    const finished = world.region('us').protocolSwitch.finish({ apply: true, waitMillis: 8_000 });
+    const finished = world.region('us').protocolSwitch.finish({ apply: true, waitMillis: 20_000 });
     await world.clock.until(() => world.databases.get('us')!.protocol.isSwitched, 'us has switched');
     world.links.isolate('ap', ['us', 'eu']);
     expect(await world.run(finished)).toMatchObject({ doneIn: ['eu', 'us'], pendingIn: ['ap'] });
+    expect(await finish()).toMatchObject({ pendingIn: ['ap'] });
+    expect(await operationsIn('ap')).toMatchObject([{ operation: 'upgrade', back: [] }]);
+    // As an old process that was paused during the check.
+    protocols.set('ap#2', old);
+    await world.start('ap', 2);
     world.links.healAll();
+    await world.clock.until(() => world.databases.get('ap')!.protocol.isSwitched, 'ap has switched');
+    expect(world.databases.get('ap')!.shards.map(({ owner }) => owner)).not.toContain('ap-2');
+    await world.run(world.region('ap#2').stop());
     await world.clock.advance(10_000);
     expect(writingNewForms()).toEqual(regions);
   });
@@ -135,6 +143,16 @@ describe('an upgrade', () => {
     expect(await likesIn('eu')).toBe(4);
     expect(writingNewForms()).toEqual(regions);
   });
+});
+
+it('keeps the version of a region that has only received events, if an old region is added', async () => {
+  protocols = new Map([['ap', old]]);
+  world = await MemoryWorld.started({ regions, shards: 2, protocols, hasGuards: true, notStarted: ['ap'] });
+  await like('us');
+  await world.clock.advance(5_000);
+  await world.start('ap');
+  await world.clock.advance(15_000);
+  expect(writingNewForms()).toEqual(['us', 'eu']);
 });
 
 describe('an empty database', () => {

@@ -9,7 +9,7 @@
  *     created by the previous release ──► 1 ────── finish, or another region has switched ──► 2, switched
  *                                         ▲                                                   ▲
  *                                         │ another region has 1, and this                    │
- *                                         │ database has created no event                     │
+ *                                         │ database is still new                             │
  *     created by this release ──────────► 2 ──────────────────────────────────────────────────┘
  */
 import { OperatingError } from '@atoll/core/errors.js';
@@ -121,21 +121,26 @@ export class ProtocolSwitch {
     readonly apply: boolean;
     readonly waitMillis: number;
   }): Promise<UpgradeProgress> {
-    const { allRegions, clock, timing } = this.context;
-    const deadlineMillis = clock.monotonicMillis() + waitMillis;
+    const { allRegions, clock, identity, timing } = this.context;
+    // The last round and the pause after it must end in time too.
+    const deadlineMillis =
+      clock.monotonicMillis() + waitMillis - pollMillis - requestMillisMax - timing.renewMillis;
     this.parts.lifecycle.requireServing();
     const responses = await this.askAll();
-    let progress = await this.progress(responses);
-    this.requireReady(progress, responses);
-    if (!apply || progress.pendingIn.length === 0) return progress;
-
-    await this.switchTo(progress.version);
-    do {
-      await sleep(clock, pollMillis);
-      progress = await this.progress(await this.askAll());
-    } while (progress.doneIn.length < allRegions.length && clock.monotonicMillis() < deadlineMillis);
-    // Each process reads the version when it renews its leases.
-    await sleep(clock, timing.renewMillis);
+    const own = await this.read();
+    let progress = upgradeProgress(identity.region, own, responses);
+    // After the switch, a repeated command only reports which regions are left.
+    if (!own.isSwitched || own.inUse < own.version) this.requireReady(progress, responses);
+    const isDone = (): boolean => progress.doneIn.length === allRegions.length;
+    if (apply && !isDone()) {
+      await this.switchTo(progress.version);
+      do {
+        await sleep(clock, pollMillis);
+        progress = upgradeProgress(identity.region, await this.read(), await this.askAll());
+      } while (!isDone() && clock.monotonicMillis() < deadlineMillis);
+      // Each process reads the version when it renews its leases.
+      await sleep(clock, timing.renewMillis);
+    }
     return { ...progress, pendingIn: allRegions.filter((one) => !progress.doneIn.includes(one)).sort() };
   }
 
@@ -160,10 +165,6 @@ export class ProtocolSwitch {
     const { log, telemetry } = this.context;
     if (await log.protocol.switchTo(version))
       telemetry.log('info', 'the upgrade is finished, and a rollback is no longer possible', { version });
-  }
-
-  private async progress(responses: DatabaseResponses): Promise<UpgradeProgress> {
-    return upgradeProgress(this.context.identity.region, await this.read(), responses);
   }
 
   private askAll(): Promise<DatabaseResponses> {

@@ -18,6 +18,8 @@ export interface SenderRules<Message = object> {
    * sender.
    */
   claims?(message: Message): readonly (string | undefined)[];
+  /** The message is read even if its sender has an incompatible protocol version. */
+  readonly allowsAnyVersion?: true;
 }
 
 export interface RequestRules<Message = object> extends SenderRules<Message> {
@@ -32,8 +34,6 @@ export interface RequestRules<Message = object> extends SenderRules<Message> {
 
 export interface NotificationRules<Message = object> extends SenderRules<Message> {
   readonly buffer: NotificationBuffer;
-  /** The notification is read even if its sender has an incompatible protocol version. */
-  readonly allowsAnyVersion?: true;
 }
 
 /** Declares a request. `response` has the fields of the response, under its kind. */

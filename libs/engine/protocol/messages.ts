@@ -338,6 +338,8 @@ export const requestRows = {
   /** Asks what the region knows about the databases of the asking region. */
   database: request({
     senders: 'any-region',
+    // A region learns of the switch from the response, even while one of its processes is older.
+    allowsAnyVersion: true,
     fields: {},
     /**
      * `streams`: the last stored event of each stream that a database of the asking region has created, or

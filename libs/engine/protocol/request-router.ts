@@ -175,7 +175,7 @@ export class RequestRouter {
   private serve(region: string, request: Request): Promise<Response> {
     const { clock, telemetry } = this.context;
     const { requestTable, peerAccess } = this.parts;
-    peerAccess.checkVersion(region);
+    if (!requestRows[request.kind].allowsAnyVersion) peerAccess.checkVersion(region);
     peerAccess.checkAndAuditCaller(region, request.kind);
     if (!('shard' in request)) {
       peerAccess.checkKindAndClaims(region, request);

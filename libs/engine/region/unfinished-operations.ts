@@ -370,7 +370,9 @@ function unfinishedUpgrades(facts: OperationFacts): readonly UnfinishedOperation
         ...olderIn.map((region) => ({ action: 'upgrade', region }) as const),
         { action: 'finish-upgrade' },
       ],
-      back: doneIn.length > 0 ? [] : [{ action: 'roll-back' }],
+      // A silent region may have switched.
+      back:
+        doneIn.length === 0 && facts.responses.size === facts.links.length ? [{ action: 'roll-back' }] : [],
     },
   ];
 }

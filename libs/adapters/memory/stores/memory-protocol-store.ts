@@ -30,8 +30,9 @@ export class MemoryProtocolStore implements ProtocolStore {
   }
 
   async lowerTo(version: number): Promise<void> {
-    const { protocol, shards } = this.database;
-    if (protocol.isSwitched || protocol.inUse <= version || shards.some(({ lastSeq }) => lastSeq > 0)) return;
+    const { isConfirmed, protocol, shards } = this.database;
+    const isInUse = shards.some(({ lastSeq, cursors }) => lastSeq > 0 || (isConfirmed && cursors.size > 0));
+    if (protocol.isSwitched || protocol.inUse <= version || isInUse) return;
     this.database.protocol = { inUse: version, isSwitched: false };
   }
 }

@@ -48,7 +48,8 @@ const lowerProtocol: Statement = {
   text: `
     update atoll.migration set oldest_protocol_version = $1::int4
     where oldest_protocol_version > $1::int4 and not is_switched
-      and not exists (select from atoll.shard_owner where last_seq > 0)`,
+      and not exists (select from atoll.shard_owner where last_seq > 0)
+      and not exists (select from atoll.region_identity, atoll.cursor where is_confirmed and stored > 0)`,
 };
 
 export class PostgresProtocolStore implements ProtocolStore {

@@ -22,8 +22,8 @@ export interface ProtocolStore {
    */
   switchTo(version: number): Promise<boolean>;
   /**
-   * Lowers the version of a new database. It does nothing after a switch, or if the database has created an
-   * event.
+   * Lowers the version of a new database. It does nothing after a switch, if the database has created an
+   * event, or if it stores events and all regions have confirmed it (`DatabaseState.isConfirmed`).
    */
   lowerTo(version: number): Promise<void>;
 }
