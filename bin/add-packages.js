@@ -5,12 +5,16 @@
  *
  * The project gets copies. Its lock file has their checksums, so a later `npm run pack` would otherwise break
  * its next install.
+ *
+ * After an install from a Git URL, this is the command `atoll-add-packages`. The copies then replace the Git
+ * dependency, which would build Atoll again in each `npm ci`.
  */
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { parseDocument } from 'yaml';
 import { root, withSlashes } from '../scripts/node.mjs';
+import { installError, isClone } from './installation.js';
 
 /** @typedef {{ name: string, copy: string }} CopiedPackage */
 /** @typedef {{ folder: string, settings: import('yaml').Document }} Workspace */
@@ -103,6 +107,7 @@ function writeDependencies(project, packages) {
     for (const [name, value] of Object.entries(manifest[section] ?? {}))
       if (value.includes('vendor/atoll/atoll-') && !packages.some((one) => one.name === name))
         delete manifest[section][name];
+  for (const section of sections) delete manifest[section]?.[readManifest(root).name];
   const path = join(project, 'package.json');
   const indent = /^[ \t]+/m.exec(readText(path))?.[0] ?? 2;
   writeFileSync(path, `${JSON.stringify(manifest, null, indent)}\n`);
@@ -132,12 +137,16 @@ if (project === root) fail("run this command in your own project, not in Atoll's
 if (!existsSync('package.json')) fail(`${project} has no package.json. Run \`npm init -y\` first`);
 if (manager === 'npm' && existsSync(join(findWorkspace(project) ?? project, 'pnpm-lock.yaml')))
   fail('this project uses pnpm: it has a pnpm-lock.yaml. Run this command with the argument pnpm');
+if (installError !== undefined) fail(installError);
 if (tarballsIn(packed).length === 0) fail(`${packed} has no packages. Run \`npm run pack\` in ${root} first`);
 
 const workspace = manager === 'pnpm' ? readWorkspace(findWorkspace(project) ?? project) : undefined;
 const vendor = join(workspace?.folder ?? project, 'vendor', 'atoll');
 const packages = copyPackages(vendor);
 writeDependencies(project, packages);
+// npm removes the command `atoll` together with the Git dependency. It links the command of `@atoll/cli`
+// again only if it has to install that package.
+if (!isClone) rmSync(join(dirname(root), '@atoll', 'cli'), { recursive: true, force: true });
 if (workspace !== undefined) writeWorkspace(workspace, packages);
 const changed = workspace === undefined ? 'package.json' : `package.json and ${workspaceName}`;
 console.log(`Copied ${packages.length} packages to ${vendor}, and added them to ${changed}.`);

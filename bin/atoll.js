@@ -1,6 +1,14 @@
 #!/usr/bin/env node
 import { buildInChild, runInThisProcess, useRecentNode } from '../scripts/node.mjs';
+import { installError, isClone } from './installation.js';
 
-await useRecentNode();
-if (await buildInChild('--programs')) await runInThisProcess('apps/demo/dist/main.js', process.argv.slice(2));
-else process.exitCode = 1;
+const program = isClone ? 'apps/demo/dist/main.js' : 'dist/installed/node_modules/@atoll/cli/bin/atoll.js';
+
+if (installError === undefined) {
+  await useRecentNode();
+  if (!isClone || (await buildInChild('--programs'))) await runInThisProcess(program, process.argv.slice(2));
+  else process.exitCode = 1;
+} else {
+  process.stderr.write(`error: ${installError}\n`);
+  process.exitCode = 1;
+}

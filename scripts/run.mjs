@@ -46,6 +46,10 @@ const scripts = {
     run: 'node_modules/prettier/bin/prettier.cjs --write . --cache --cache-location node_modules/.cache/atoll-prettier.json',
   },
   pack: { run: 'scripts/pack.mjs' },
+  // For an install from a Git URL, npm runs `prepare`, and pnpm runs `publish`. Neither uploads anything.
+  // pnpm would also run `prepack`, but npm runs that before each `npm run pack`.
+  prepare: { run: 'scripts/prepare.mjs' },
+  publish: { run: 'scripts/prepare.mjs' },
   release: { run: 'scripts/release/main.mjs' },
   'missing-packages': { run: 'scripts/missing-packages.mjs' },
 
@@ -77,7 +81,7 @@ function help() {
 
 ${rows.join('')}
 buildAll builds what has changed, and buildPrograms leaves out the tests. findServers finds or installs
-Postgres, Java and Maven.
+Postgres, Java and Maven. prepare runs only for an install from a Git URL.
 `;
 }
 
@@ -100,9 +104,17 @@ async function runScript({ run, first = [], env }, args) {
   await runInThisProcess(program, [...firstArgs, ...args]);
 }
 
+/** npm also runs `prepare` after `npm ci`. It sets this variable to a folder only when it packs it. */
+async function isBeingPacked() {
+  const { existsSync, realpathSync } = await import('fs');
+  const packed = process.env.npm_package_resolved ?? '';
+  return existsSync(packed) && realpathSync(packed) === root;
+}
+
 const [name = '--help', ...args] = process.argv.slice(2);
 const script = new Map(Object.entries(scripts)).get(name);
 if (name === '--help') process.stdout.write(help());
+else if (name === 'prepare' && !(await isBeingPacked())) process.exitCode = 0;
 else if (script !== undefined) await runScript(script, args);
 else {
   process.stderr.write(`There is no script "${name}".\n${help()}`);
