@@ -76,6 +76,7 @@ export interface EntityStamp {
   readonly isKnown?: (dot: Dot) => boolean;
   /** The deciding region's view of the others. Default: `noClusterView`. */
   readonly cluster?: ClusterView;
+  readonly mayWrite?: DecisionStamp['mayWrite'];
 }
 
 export interface AcceptedChanges {
@@ -130,6 +131,7 @@ export function decideChange(
     isDryRun: command.isDryRun === true,
     isRestoring: command.isRestoring === true,
     isCreation: command.ifMatch === 'absent',
+    mayWrite: stamp.mayWrite,
     matchesVersion: typeof command.ifMatch === 'object',
   };
   /** Field states after the previous operations, for later operations on the same field. */

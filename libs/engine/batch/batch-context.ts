@@ -34,6 +34,8 @@ export interface BatchContext {
    * (PROTOCOL §10).
    */
   readonly isClockTrusted: boolean;
+  /** See `ProcessProtocol.mayWrite`. */
+  readonly mayWrite: (protocolVersion: number) => boolean;
   readonly limits: Limits;
   readonly shardCount: number;
   /** The events of another shard that satisfy dependencies: see `causalVector`. */

@@ -217,6 +217,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
     dot: { actor: context.ownActor, seq },
     time: { wallMillis: clock.wallMillis, counter: clock.counter, actor: context.ownActor },
     context: state.seen,
+    mayWrite: context.mayWrite,
   };
   if (part.observed) stamp.observed = part.observed;
   if (part.conditions?.known && consistency === 'eventual') stamp.isKnown = isKnownBy(part.conditions.known);

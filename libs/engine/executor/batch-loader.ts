@@ -201,6 +201,7 @@ export class BatchLoader {
       auth,
       nowMillis,
       isClockTrusted,
+      mayWrite: (version) => this.context.protocol.mayWrite(version),
       limits,
       shardCount: log.identity.shards,
       causalVectorOf: causalVector,
