@@ -32,6 +32,7 @@ export type CounterStep =
       readonly origin: number;
       readonly operations: readonly Operation[];
     }
+  | { readonly kind: 'create'; readonly region: number; readonly operations: readonly Operation[] }
   | { readonly kind: 'settle'; readonly region: number; readonly op: string; readonly reservation: number }
   | { readonly kind: 'delete'; readonly region: number }
   /** The holder is removed, a region revokes its escrow, and the holder returns with another database. */
@@ -83,7 +84,8 @@ const anyOperation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ op: fc.constant('claim') }) },
 );
 
-export function counterSteps(lengthMax = 40): fc.Arbitrary<readonly CounterStep[]> {
+/** @param creationWeight how often a step is a `create`, beside 10 for an update */
+export function counterSteps(lengthMax = 40, creationWeight = 0): fc.Arbitrary<readonly CounterStep[]> {
   const index = fc.nat(11);
   const kind = <K extends string>(name: K): fc.Arbitrary<K> => fc.constant(name);
   return fc.array(
@@ -104,6 +106,16 @@ export function counterSteps(lengthMax = 40): fc.Arbitrary<readonly CounterStep[
           region: index,
           op: fc.constantFrom('confirm', 'cancel', 'expire'),
           reservation: index,
+        }),
+      },
+      {
+        weight: creationWeight,
+        arbitrary: fc.record({
+          kind: kind('create'),
+          region: index,
+          operations: fc
+            .tuple(amount, fc.array(anyOperation, { maxLength: 1 }))
+            .map(([by, further]) => [{ op: 'increment', by }, ...further]),
         }),
       },
       { weight: 1, arbitrary: fc.record({ kind: kind('delete'), region: index }) },
@@ -156,6 +168,7 @@ interface Region {
 
 interface Command {
   readonly kind: 'update' | 'delete';
+  readonly isCreation?: boolean;
   readonly mutation: string;
   readonly operations: readonly Operation[];
 }
@@ -225,7 +238,7 @@ class HistoryRun {
   private repeat(operations: readonly Operation[] | undefined): void {
     const last = this.commands.at(-1);
     if (!last) return;
-    const command = operations && last.kind === 'update' ? { ...last, operations } : last;
+    const command = operations && last.kind === 'update' && !last.isCreation ? { ...last, operations } : last;
     for (const region of this.regions) this.execute(region, command);
   }
 
@@ -239,7 +252,12 @@ class HistoryRun {
     const operations = operationsOf(step, region);
     return (
       operations &&
-      this.addCommand({ kind: step.kind === 'delete' ? 'delete' : 'update', origin, operations })
+      this.addCommand({
+        kind: step.kind === 'delete' ? 'delete' : 'update',
+        origin,
+        operations,
+        isCreation: step.kind === 'create',
+      })
     );
   }
 
@@ -247,10 +265,12 @@ class HistoryRun {
     kind,
     origin,
     operations,
+    isCreation = false,
   }: Omit<Command, 'mutation'> & { readonly origin: string | undefined }): Command {
     const number = this.commands.length.toString(16).padStart(12, '0');
     const command: Command = {
       kind,
+      isCreation,
       mutation: `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
       operations,
     };
@@ -270,8 +290,13 @@ class HistoryRun {
     this.replaceDatabase(holder);
   }
 
-  private execute(region: Region, { kind, mutation, operations }: Command, removed?: Region): void {
+  private execute(
+    region: Region,
+    { kind, mutation, operations, isCreation }: Command,
+    removed?: Region,
+  ): void {
     if (region.log.some((event) => event.mutation.id === mutation)) return;
+    if (isCreation && region.state.exists) return;
     const context = region.state.seen;
     const clock = tick(region.clock, region.wallMillis);
     const dot: Dot = { actor: region.actor, seq: region.seq + 1 };
@@ -282,13 +307,21 @@ class HistoryRun {
       isOriginRegion: originOf(mutation)?.region === regionOf(region.actor),
       mayRevoke: (name: string) => removed !== undefined && name === regionOf(removed.actor),
       actorOf: (name: string) => this.regions.find(({ actor }) => regionOf(actor) === name)?.actor,
+      sharingRegions: regionNames.toSorted(),
     };
     const command = {
       kind,
       operations: operations.map((operation) => ({ ...operation, field: counterField })),
       hasObserved: false,
+      ifMatch: isCreation ? ('absent' as const) : undefined,
     };
-    const decided = decideChange(this.type, region.state, command, { dot, time, context, cluster });
+    const decided = decideChange(this.type, region.state, command, {
+      dot,
+      time,
+      context,
+      cluster,
+      mayWrite: () => true,
+    });
     if (decided.kind === 'rejected') {
       this.rejected.set(decided.code, (this.rejected.get(decided.code) ?? 0) + 1);
       return;
@@ -347,11 +380,11 @@ class HistoryRun {
   }
 }
 
-type CommandStep = Extract<CounterStep, { kind: 'do' | 'settle' | 'delete' }>;
+type CommandStep = Extract<CounterStep, { kind: 'do' | 'create' | 'settle' | 'delete' }>;
 
 function operationsOf(step: CommandStep, region: Region): readonly Operation[] | undefined {
   if (step.kind === 'delete') return [];
-  if (step.kind === 'do') return step.operations;
+  if (step.kind === 'do' || step.kind === 'create') return step.operations;
   const escrow = escrowIn(region.state);
   const reservations = escrow?.reservations ?? [];
   const reservation = reservations[step.reservation % Math.max(1, reservations.length)];

@@ -103,6 +103,11 @@ const situations = [
   'database bootstrapped',
   'database cloned',
   'query with in',
+  'concurrent creations',
+  'unequal creations',
+  'retried creation',
+  'creation waits',
+  'creation without a region',
   'unique update',
   'unique: value_taken',
   'transaction committed',
@@ -171,6 +176,11 @@ type Situation = (typeof situations)[number];
 /** The features that make a situation likely. A situation that most runs can reach needs no entry. */
 const featuresFor: Partial<Record<string, readonly Feature[]>> = {
   'bounded read': ['levels'],
+  'concurrent creations': ['creations'],
+  'unequal creations': ['creations'],
+  'retried creation': ['creations'],
+  'creation waits': ['creations', 'upgrade'],
+  'creation without a region': ['creations', 'lateRegion'],
   'leader cut off': ['strong'],
   'transaction replayed by another leader': ['transactions', 'handovers'],
   'projection equal to its region': ['publishing'],

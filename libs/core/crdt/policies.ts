@@ -11,7 +11,8 @@
  */
 import { propertyOf } from '../encoding/json.js';
 import { addWinsMap } from './collections/add-wins-map.js';
-import { counter, growOnlyCounter } from './collections/counter.js';
+import { counter } from './collections/counter.js';
+import { growOnlyCounter } from './collections/grow-only-counter.js';
 import { flag } from './collections/flag.js';
 import { addWinsSet, removeWinsSet } from './collections/observed-remove-set.js';
 import { boundedCounter } from './escrow/bounded-counter.js';

@@ -32,7 +32,12 @@ import {
   type UnreadEvents,
 } from '../crdt/policy.js';
 import { definitionOf } from '../policies/definition-of.js';
-import { needsResolution, resolveOperation, type ResolutionContext } from '../policies/resolve-operation.js';
+import {
+  needsResolution,
+  resolveOperation,
+  wholeValueOf,
+  type ResolutionContext,
+} from '../policies/resolve-operation.js';
 
 /*
  * The `decide` of event sourcing. A command has operations, which say what a client wants and can be
@@ -147,7 +152,7 @@ export function decideChange(
   if (isUnchangedAfterDelete) return { kind: 'accepted', changes, hasEffect: false };
   let hasEffect = operations.length === 0 && !exists;
   let steps = 0;
-  for (const [index, { field, operation, at, isAsSent, isClearing }] of operations.entries()) {
+  for (const [index, { field, operation, at, isAsSent, isClearing, wholeValue }] of operations.entries()) {
     const { name, fieldKey, policy } = field;
     const isInternal = policy.internalOperations?.has(operation.op) === true;
     if (policy.alwaysLosesToDeletes === true && !isStrong && !canRecreate(state, fieldKey, cluster)) {
@@ -162,6 +167,7 @@ export function decideChange(
       hasObserved: command.hasObserved || isClearing === true,
       unreadEvents: unread && { ...unread, fieldState },
       wasRead: isClearing ? undefined : wasRead,
+      wholeValue,
     });
     if (decided.kind === 'rejected') {
       const detail = `Field '${name}': ${decided.detail}`;
@@ -239,6 +245,8 @@ interface PlannedOperation {
   readonly isAsSent?: true;
   /** True if the operation is a part of `clear`. The client cannot have read what that replaces. */
   readonly isClearing?: true;
+  /** See `DecisionStamp`. */
+  readonly wholeValue?: Json;
 }
 
 /**
@@ -310,7 +318,8 @@ function planOperations(
       const detail = `its value takes ${resolved.length} operations, and a change has at most ${operationsMax}. Write it in parts.`;
       return reject('too_large', '', detail);
     }
-    operations.push(...resolved.map((one) => ({ field, operation: one, at })));
+    for (const one of resolved)
+      operations.push({ field, operation: one, at, wholeValue: wholeValueOf(definition, operation, one) });
   }
   return { operations };
 }

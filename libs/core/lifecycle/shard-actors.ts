@@ -42,6 +42,13 @@ export interface Removal {
   readonly isComplete: boolean;
 }
 
+/** The regions among which a creation divides the units of a bounded counter (`sharing.ts`). */
+export interface Sharing {
+  /** Sorted. */
+  readonly regions: readonly string[];
+  readonly isAgreed: boolean;
+}
+
 /** Which databases take part in a shard. It is stored with the shard. */
 export interface ShardActors {
   /**
@@ -58,6 +65,8 @@ export interface ShardActors {
    * certain. What the actor wrote after that is lost.
    */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
+  /** Absent in a database that has joined with protocol version 1, until the switch. */
+  readonly sharing?: Sharing | undefined;
 }
 
 /** The part of a stored shard that joins and removals read. */

@@ -4,6 +4,7 @@ import {
   step,
   type Define,
   type DefinePreview,
+  type Operation,
   type PolicyDetails,
   type PolicyPreview,
 } from './policy-definition.js';
@@ -54,7 +55,11 @@ function growOnlyCounterDetails(): PolicyDetails {
     },
     touch: () => ({ op: 'increment', by: 0 }),
     sample: () => 0,
-    operationOf: fromArgument('increment', 'by'),
+    operationOf(change): Operation | undefined {
+      const { by, to } = isObject(change) ? change : {};
+      if (typeof by !== 'number') return undefined;
+      return typeof to === 'number' ? { op: 'set', value: to, basedOn: to - by } : { op: 'increment', by };
+    },
   };
 }
 

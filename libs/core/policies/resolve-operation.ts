@@ -67,6 +67,12 @@ export function resolveOperation(
   }
 }
 
+/** The part of the value of a `set` that one of its resolved operations writes. */
+export function wholeValueOf(definition: PolicyDefinition, set: Operation, resolved: Operation): Json {
+  const { keys, operation } = innermost(definition, set);
+  return valueAt(operation.value ?? null, innermost(definition, resolved).keys.slice(keys.length));
+}
+
 const needsRead =
   "Replacing its whole value needs the read that it is based on. In the client, pass the read as 'basedOn'. Elsewhere, send its version as If-Match (--if-match). Or change a part, as with 'add' or 'increment'.";
 

@@ -48,6 +48,7 @@ export interface BatchContext {
   readonly actorOf: ClusterView['actorOf'];
   /** Whether a region was removed, and this region may take over its units of bounded counters. */
   readonly mayRevoke: ClusterView['mayRevoke'];
+  readonly sharingRegions: () => ClusterView['sharingRegions'];
   /** The events of this shard that every region has applied. */
   readonly stable: VersionVector;
   /**
@@ -66,7 +67,7 @@ export type UnstampedEvent = Omit<Event, 'time' | 'prev' | 'shard'>;
 
 /** The facts about other regions that a bounded counter needs to decide a command. */
 export function clusterViewOf(
-  { stable, ownActor, actorOf, mayRevoke }: BatchContext,
+  { stable, ownActor, actorOf, mayRevoke, sharingRegions }: BatchContext,
   mutationId: string,
 ): ClusterView {
   return {
@@ -74,6 +75,7 @@ export function clusterViewOf(
     isOriginRegion: originOf(mutationId)?.region === regionOf(ownActor),
     actorOf,
     mayRevoke,
+    sharingRegions: sharingRegions(),
   };
 }
 

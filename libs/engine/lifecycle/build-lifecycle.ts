@@ -19,6 +19,7 @@ import { ProtocolSwitch } from './protocol-switch.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
+import { SharingAgreement } from './sharing-agreement.js';
 import { ReplacementRecords } from './replacement-records.js';
 import { Waits } from './waits.js';
 
@@ -28,6 +29,7 @@ import { Waits } from './waits.js';
  * - `Joining` lets a new database of this region catch up. `ReplacementRecords` is its counterpart in the
  *   other regions.
  * - `ShardRemovals` and `Removals` let this region continue without a lost region.
+ * - `SharingAgreement` follows both with the regions that share the units of a new bounded counter.
  * - `Forks` detects that regions have contradicting histories.
  * - `ProtocolSwitch` ends an upgrade, and gives a new or restored database the version of the others.
  * - `RegionLifecycle` knows whether this region may serve.
@@ -65,6 +67,13 @@ export function buildLifecycle(
   });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const lostStreams = new LostStreams(context, { actorChanges, peerRequests, waits });
+  const sharingAgreement = new SharingAgreement(context, {
+    ownedShards,
+    workQueue,
+    actorChanges,
+    peerRequests,
+    peerTracker,
+  });
   const joining = new Joining(context, {
     ownedShards,
     workQueue,
@@ -83,6 +92,7 @@ export function buildLifecycle(
     onJoined(shard) {
       consumer.joined(shard);
       escrowScheduler.acquired();
+      sharingAgreement.wake();
     },
   });
   const removals = new Removals(context, {
@@ -97,10 +107,12 @@ export function buildLifecycle(
     start() {
       waits.start();
       removals.start();
+      sharingAgreement.start();
     },
     async stop() {
       await joining.stop();
       await removals.stop();
+      await sharingAgreement.stop();
       await waits.stop();
     },
   };
@@ -116,6 +128,7 @@ export function buildLifecycle(
       ...lifecycleHandlers(context, {
         replacementRecords,
         shardRemovals,
+        sharingAgreement,
         lostStreams,
         peerTracker,
         lifecycle,

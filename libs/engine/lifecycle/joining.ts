@@ -253,9 +253,14 @@ export class Joining {
         const ageMillis = this.context.clock.monotonicMillis() - round.respondedMillis;
         return { kind: 'applied', settled: settledVector(state), ageMillis };
       }
-      case 'save':
-        await actorChanges.save(state, ({ actors }) => ({ ...actors, isJoined: true }));
+      case 'save': {
+        const sharing = {
+          regions: [this.context.identity.region, ...reports.keys()].sort(),
+          isAgreed: false,
+        };
+        await actorChanges.save(state, ({ actors }) => ({ ...actors, isJoined: true, sharing }));
         return { kind: 'saved' };
+      }
     }
   }
 

@@ -7,6 +7,7 @@
  * - `join`: a new database asks to be accepted in place of the earlier ones of its region (`Joining`).
  * - `remove`: an operator of this region gives up another region (`RemovalAdmin`).
  * - `removal`: another region asks how far a removal is here (`Removals`).
+ * - `sharing`: another region asks who gets a share of a new bounded counter (`SharingAgreement`).
  * - `give-up`: a process of this region asks to stop waiting for a lost stream (`AwaitedStreams`).
  */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
@@ -23,11 +24,13 @@ import type { LostStreams } from './lost-streams/lost-streams.js';
 import type { ProtocolSwitch } from './protocol-switch.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
+import type { SharingAgreement } from './sharing-agreement.js';
 import { shardReportResponse, type ReplacementRecords } from './replacement-records.js';
 
 export interface LifecycleHandlersParts {
   readonly replacementRecords: Pick<ReplacementRecords, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
+  readonly sharingAgreement: Pick<SharingAgreement, 'report'>;
   readonly lostStreams: LostStreams;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state'>;
@@ -40,6 +43,7 @@ export function lifecycleHandlers(
   {
     replacementRecords,
     shardRemovals,
+    sharingAgreement,
     lostStreams,
     peerTracker,
     lifecycle,
@@ -70,6 +74,7 @@ export function lifecycleHandlers(
       execute: ({ region, actors }, state) => shardRemovals.remove(state, region, actors),
     },
     removal: { execute: ({ region }, state) => shardRemovals.removal(state, region) },
+    sharing: { execute: ({ regions }, state) => sharingAgreement.report(state, regions) },
     'give-up': {
       execute: async ({ actor }, state) =>
         shardReportResponse(state, log.identity.actor, await lostStreams.giveUp(state, actor)),

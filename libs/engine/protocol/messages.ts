@@ -395,6 +395,15 @@ export const requestRows = {
     fields: { shard, region },
     response: joined,
   }),
+  /**
+   * Asks whether the receiver divides the units of a new bounded counter among the same regions. Only a region
+   * that has switched to protocol version 2 sends it.
+   */
+  sharing: request({
+    senders: 'peers',
+    fields: { shard, regions: list(region, regionsMax) },
+    response: { shared: { isSame: flag, stored: vector } },
+  }),
   /** Asks to end the stream of `actor`, because pending events have waited too long for it. */
   'give-up': request({
     senders: 'own-region',

@@ -133,6 +133,8 @@ export class SimWorld {
 
   /** Starts all processes, and waits until they serve. */
   async start(): Promise<void> {
+    const { late } = this.shape;
+    if (late) this.clock.after(late.afterMillis, this.switchOff(late.region));
     for (const [region, { slots }] of this.sites) for (const slot of slots) this.spawn(slot, region);
     const areServing = (): boolean =>
       [...this.processes.values()].every(({ engine }) => !engine.process.lifecycle.rejection);
@@ -416,6 +418,8 @@ export class SimWorld {
       shards: this.shards,
       nowMillis: () => this.clock.wallMillis(),
     };
+    const { isFirstStart, late, upgrades } = this.shape;
+    const isEmpty = isFirstStart === true || region === late?.region;
     const site: Site = {
       slots: this.shape.regionsWithTwoProcesses.includes(region)
         ? [`${region}-a`, `${region}-b`]
@@ -425,7 +429,7 @@ export class SimWorld {
       brokerOutages: 0,
       actors: 1,
       database: {
-        memory: this.shape.isFirstStart ? MemoryDatabase.created(options) : new MemoryDatabase(options),
+        memory: isEmpty ? MemoryDatabase.created(options) : new MemoryDatabase(options),
         clock: this.clock,
         random: this.random.branch(`database ${region}`),
         outages: 0,
@@ -442,7 +446,14 @@ export class SimWorld {
         bootstrapped: () => this.observer.databaseCopied(region, 'bootstrapped'),
       },
     };
-    if (this.shape.upgrades) site.database.memory.protocol = beforeUpgrade;
+    const { memory } = site.database;
+    if (upgrades) memory.protocol = beforeUpgrade;
+    // The state that a join would have left.
+    const sharing = {
+      regions: this.regions.filter((one) => one !== late?.region).sort(),
+      isAgreed: !upgrades,
+    };
+    if (!isEmpty) for (const table of memory.shards) table.actors = { ...table.actors, sharing };
     return site;
   }
 }

@@ -22,6 +22,7 @@ import { whyNotPublished } from '../checks/retention-checks.js';
 import { withChunksOf } from '../../properties/with-chunks-of.js';
 import { Browsers } from '../browsers/browsers.js';
 import { TopicConsumers } from '../checks/topic-consumers.js';
+import { checkCreations, createEverywhere } from '../services/creations.js';
 import { checkUniqueValues, raceForAddresses } from '../services/sign-ups.js';
 import { TransactionFunctions } from '../services/transaction-functions.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
@@ -238,6 +239,7 @@ async function causeTrouble({
         addresses: 5,
         spanMillis: swarm.spanMillis,
       }),
+    swarm.has('creations') && createEverywhere(world, random.branch('creations'), swarm.spanMillis),
     transactions?.run({ requests: 30, spanMillis: swarm.spanMillis }),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
     swarm.has('clone') && runClone(world, random.branch('clone'), untilMillis),
@@ -398,6 +400,7 @@ async function checkEnd(run: Run): Promise<void> {
   await run.consumers?.checkEnd((whyNot) => eventually(world, whyNot));
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
+  checkCreations(world, databases[0]!);
   world.databases.forEach(checkUniqueValues);
   run.transactions?.checkEnd(databases[0]!);
   if (!swarm.has('moves')) checks.checkLinearizable();

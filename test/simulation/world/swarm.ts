@@ -36,6 +36,10 @@ const featureShares = {
   escrow: 0.7,
   // Two bounded counters in one entity.
   tickets: 0.4,
+  // Several regions create one entity.
+  creations: 0.4,
+  // The last region starts for the first time during the run.
+  lateRegion: 0.5,
   // Bounded counters of a strong type.
   wallets: 0.35,
   // Required fields, whole sets, and the time of the region.
@@ -92,6 +96,8 @@ export interface Shape {
   readonly driftPart?: number;
   /** The databases are empty, and the regions first have to join each other. */
   readonly isFirstStart?: boolean;
+  /** A region of the settings that has never run. It starts with an empty database after this time. */
+  readonly late?: { readonly region: string; readonly afterMillis: number };
   /** Each process draws a release at each start. Default: all run the first. */
   readonly mixesReleases?: boolean;
   /** The databases begin with the previous protocol version. */
@@ -148,6 +154,8 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
     .filter((feature) => feature !== 'clone' || !(isRestored || mayLoseAll))
+    // A disaster needs a database to lose.
+    .filter((feature) => feature !== 'lateRegion' || (disasters.length === 0 && !others.includes('clone')))
     // All regions must declare `expires`.
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
@@ -179,7 +187,10 @@ export function drawSwarm(random: SeededRandom): Swarm {
     regionsWithTwoProcesses: regions.filter(() => random.chance(0.25)),
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: random.chance(0.2) ? 0.25 : 0,
-    isFirstStart: random.chance(0.2) || has('clone'),
+    isFirstStart: (random.chance(0.2) && !has('lateRegion')) || has('clone'),
+    ...(has('lateRegion') && {
+      late: { region: regions.at(-1)!, afterMillis: random.branch('late').between(300, 3_000) },
+    }),
     mixesReleases: has('deploys'),
     upgrades: has('upgrade'),
     compactsEvents: has('retention'),

@@ -70,7 +70,8 @@ export function counter(): MergePolicy<ResettableCounter, CounterChange | ResetC
     initial: () => initial,
     isInitial: ({ increments, base }) => increments.runs.size === 0 && base.length === 0,
     decide(state, operation, stamp) {
-      if (operation.op === 'increment') return decideIncrement(state, operation, stamp.dot);
+      if (operation.op === 'increment')
+        return decideIncrement(state.increments, exactValue(state), operation, stamp.dot);
       if (operation.op === 'reset') return decideReset(state, operation, stamp);
       return unknownOperation('counter', operation, ['increment', 'reset']);
     },
@@ -111,54 +112,21 @@ export function counter(): MergePolicy<ResettableCounter, CounterChange | ResetC
   };
 }
 
-/** A counter without `reset`. It rejects negative increments, also from peers. */
-export function growOnlyCounter(): MergePolicy<Counter, CounterChange> {
-  const name = 'grow-only-counter';
-  return {
-    name,
-    code: 'gcounter',
-    description: { name },
-    replacesObserved: false,
-
-    initial: () => emptyCounter,
-    isInitial: ({ runs }) => runs.size === 0,
-    decide(increments, operation, { dot }) {
-      if (operation.op !== 'increment') return unknownOperation(name, operation, ['increment']);
-      const decision = decideIncrement({ increments, base: initial.base }, operation, dot);
-      return decision.kind === 'accepted' && decision.change.by < 0
-        ? invalidValue('/by', `A ${name} does not accept negative increments.`)
-        : decision;
-    },
-    readChange(json) {
-      const change = readIncrement(json);
-      return change && change.by >= 0 ? change : undefined;
-    },
-    writeChange: ({ by }) => ({ by }),
-
-    evolve: withIncrement,
-    link: linkIncrements,
-    remove: withoutIncrements,
-    carriedByRemoval: totalsSeenBy,
-    showsWrite: (state) => sumOf(state) !== 0,
-    scopeOf: () => ({ path: [], removes: 'nothing' }),
-
-    isNoop: (_state, { change: { by } }) => by === 0,
-
-    value: (state) => toNearestNumber(sumOf(state)),
-    encode: encodeCounter,
-    decode: decodeCounter,
-  };
-}
-
 function exactValue({ increments, base }: ResettableCounter): ExactSum {
   return addExactly((register.value(base) as number | null) ?? 0, sumOf(increments));
 }
 
-function decideIncrement(state: ResettableCounter, operation: Operation, dot: Dot): Decision<CounterChange> {
+/** @param value of the counter, with its base */
+export function decideIncrement(
+  increments: Counter,
+  value: ExactSum,
+  operation: Operation,
+  dot: Dot,
+): Decision<CounterChange> {
   const by = wrongArguments(operation, ['by']) ?? integerArgument(operation, 'by', 'An increment');
   if (typeof by !== 'number') return by;
-  if (leavesRange(exactValue(state), by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
-  return { kind: 'accepted', change: { by }, carried: totalBefore(state.increments, dot) };
+  if (leavesRange(value, by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
+  return { kind: 'accepted', change: { by }, carried: totalBefore(increments, dot) };
 }
 
 /** True if the new sum is outside of ±(2^53−1) and not closer to the range than the current one. */
@@ -195,7 +163,7 @@ function decideReset(
   return { kind: 'accepted', change: { to }, carried: totalsSeenBy(state.increments, dot.actor) };
 }
 
-const changedSinceRead: Rejection = {
+export const changedSinceRead: Rejection = {
   kind: 'rejected',
   code: 'precondition_failed',
   detail: "The counter has changed since it was read. Read it again, or use 'increment'.",
@@ -208,7 +176,7 @@ function integerArgument(operation: Operation, name: string, subject: string): n
   return read === 'out of range' ? outOfRange(pointer(name), 'Integers must be within ±(2^53−1).') : read;
 }
 
-function readIncrement(json: Json): CounterChange | undefined {
+export function readIncrement(json: Json): CounterChange | undefined {
   const by = hasExactly(json, ['by']) ? readInteger(json.by) : undefined;
   return typeof by === 'number' ? { by } : undefined;
 }

@@ -88,6 +88,22 @@ describe.each(kinds)('%s', (_name, bounds, onDelete) => {
     );
   });
 
+  test('concurrent creations keep the bounds, and give the same state in any causal order', () => {
+    const met = { concurrent: 0, retried: 0 };
+    assertWithCoverage(
+      fc.property(counterSteps(40, 12), fc.nat(), (steps, seed) => {
+        const { events } = playCounterSteps(type, steps, (state) => checkBounds(policy, state));
+        const replica = inRandomOrder(events, seed).reduce(receive, emptyReplica(type));
+        checkBounds(policy, replica.state);
+        expect(storedBytes(restart(replica))).toBe(storedBytes(events.reduce(receive, emptyReplica(type))));
+        const creations = events.filter(({ changes }) => JSON.stringify(changes).includes('"create"'));
+        if ((escrowIn(replica.state)?.creations.length ?? 0) > 1) met.concurrent += 1;
+        if (hasDuplicates(creations)) met.retried += 1;
+      }),
+      { numRuns: runs, met, above: runs / 100 },
+    );
+  });
+
   test('INV-4: any causal order leads to the value of the definition, within the bounds after every event', () => {
     fc.assert(
       fc.property(counterSteps(), fc.nat(), (steps, seed) => {

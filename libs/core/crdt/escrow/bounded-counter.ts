@@ -4,7 +4,7 @@ import { assert } from '../../encoding/assert.js';
 import type { Json, JsonObject } from '../../encoding/json.js';
 import { comparePrecedence } from '../attempts.js';
 import { addExactly, toNearestNumber } from '../exact-sum.js';
-import type { Attempt, MergePolicy } from '../policy.js';
+import type { Attempt, EventStamp, MergePolicy } from '../policy.js';
 import {
   readCounterChange,
   writeCounterChange,
@@ -13,6 +13,7 @@ import {
   type EscrowSide,
 } from './counter-change.js';
 import { decideCounterOperation } from './counter-decide.js';
+import { afterWrite, conflictsOfCreations, withCreation } from './creations.js';
 import {
   addClaim,
   addReservation,
@@ -52,6 +53,7 @@ export const internalOperations: ReadonlySet<string> = new Set(['claim', 'expire
  *
  * - A retried command may turn out to be a duplicate. The escrow it created then disappears, so such escrow
  *   is not used before the event is stable, when all attempts are known (PROTOCOL §5).
+ * - Concurrent creations do not add up (`creations.ts`).
  * - A delete of the entity resets the counter. It can be used again once the delete is stable (§11).
  * - A strong type has no escrow: its leader uses the sum of all accounts, and waits for no stability.
  *
@@ -90,7 +92,7 @@ export function boundedCounter(bounds: CounterBounds): BoundedCounterPolicy {
     readChange: readCounterChange,
     writeChange: writeCounterChange,
 
-    evolve: (escrow, { change, event }) => applyChange(escrow, change, event.dot, hasMaximum),
+    evolve: (escrow, { change, event }) => applyChange(escrow, change, event, hasMaximum),
     link: (escrow, attempts) => takeBackDuplicate(escrow, attempts, hasMaximum),
     remove: () => emptyEscrow,
     showsWrite: () => false,
@@ -100,6 +102,8 @@ export function boundedCounter(bounds: CounterBounds): BoundedCounterPolicy {
 
     // Every operation moves units.
     isNoop: () => false,
+    conflictsAt: ({ creations }) => conflictsOfCreations(creations),
+    leavesConflictOpen: isBookkeeping,
 
     value(escrow) {
       const balances = [...balancesByRegion(escrow, initial, 'spend')].map(
@@ -136,10 +140,22 @@ function isBookkeeping({ action }: BoundedCounterChange): boolean {
   return action.kind === 'transfer' || internalOperations.has(action.kind);
 }
 
-function applyChange(escrow: Escrow, change: BoundedCounterChange, dot: Dot, hasMaximum: boolean): Escrow {
+function applyChange(
+  escrow: Escrow,
+  change: BoundedCounterChange,
+  event: EventStamp,
+  hasMaximum: boolean,
+): Escrow {
   const { action, mayBeDuplicate, stableCredits } = change;
+  const { dot } = event;
   let after = stableCredits === undefined ? escrow : settleCredits(escrow, dot, stableCredits);
   if (action.kind === 'claim') return addClaim(after, dot);
+  if (action.kind === 'create') {
+    const creation = { dot, by: action.by, regions: action.regions, isMet: false };
+    after = { ...after, creations: withCreation(after.creations, creation) };
+    return limitedBy(hasMaximum, postingsOf(action, dot.actor)).reduce(credit, after);
+  }
+  if (!isBookkeeping(change)) after = { ...after, creations: afterWrite(after.creations, event) };
   if (action.kind === 'reserve')
     after = addReservation(after, { dot, by: action.by, untilMillis: action.untilMillis, mayBeDuplicate });
   let postings = postingsOf(action, dot.actor);
@@ -164,18 +180,26 @@ function applyChange(escrow: Escrow, change: BoundedCounterChange, dot: Dot, has
  * because its region knows from the start that its units are final. The added attempt competes with the
  * attempt that has counted so far, and the loser is taken back. That is safe: its credits and its reservation
  * were not usable yet (PROTOCOL §5).
+ *
+ * Equal creations count once by themselves, so none is taken back. An attempt with a creation precedes one
+ * from before the switch to protocol version 2, which has an increment in its place.
  */
 function takeBackDuplicate(
   escrow: Escrow,
   attempts: readonly Attempt<BoundedCounterChange>[],
   hasMaximum: boolean,
 ): Escrow {
-  const [first, second] = attempts.toSorted((a, b) => comparePrecedence(a.event, b.event));
+  const creates = ({ changes }: Attempt<BoundedCounterChange>): number =>
+    Number(changes.some(({ action }) => action.kind === 'create'));
+  const [first, second] = attempts.toSorted(
+    (a, b) => creates(b) - creates(a) || comparePrecedence(a.event, b.event),
+  );
   const duplicate = first?.isAdded ? second : attempts.find(({ isAdded }) => isAdded);
   assert(duplicate !== undefined, 'INV-4: one of several attempts is added');
   const { dot } = duplicate.event;
   let after = escrow;
   for (const { action } of duplicate.changes) {
+    if (action.kind === 'create') continue;
     if (action.kind === 'reserve') {
       const taken = takeReservation(after, dot);
       // Only a lost event that returns after an unnoticed restore finds it settled. Its units must not return
@@ -201,6 +225,10 @@ function postingsOf(action: CounterAction, own: Actor): readonly Posting[] {
   switch (action.kind) {
     case 'increment':
       return move(action.by, [own, 'increment'], [own, 'spend']);
+    case 'create':
+      return action.claimer === undefined
+        ? []
+        : move(action.by, [own, 'increment'], [action.claimer, 'increment']);
     case 'spend':
       return move(action.by, [own, 'spend'], [own, 'increment']);
     case 'transfer':

@@ -1,4 +1,4 @@
-import type { Actor, Dot } from '../../clocks/dot.js';
+import { regionOf, type Actor, type Dot } from '../../clocks/dot.js';
 import { decodeVector, encodeVector, type VersionVector } from '../../clocks/version-vector.js';
 import { isObject, type Json, type JsonObject } from '../../encoding/json.js';
 import { isWellFormed } from '../../encoding/text-limits.js';
@@ -13,6 +13,8 @@ export type EscrowSide = 'spend' | 'increment';
  * An action of a bounded counter. The actor of the event executes it.
  *
  * - `claim`: claims the initial escrow of the counter.
+ * - `create`: the first units, as shares of `regions` (`creations.ts`). With `claimer`, the room for them
+ *   below the maximum moves back from the event's actor to the owner of the initial escrow.
  * - `increment` with `isRefund`: returns units that were spent.
  * - `transfer`: moves escrow of the event's actor to another actor.
  * - `reserve`: sets units aside. `confirm` spends them, `cancel` returns them; both name the event that
@@ -21,6 +23,12 @@ export type EscrowSide = 'spend' | 'increment';
  */
 export type CounterAction =
   | { readonly kind: 'claim' }
+  | {
+      readonly kind: 'create';
+      readonly by: number;
+      readonly regions: readonly string[];
+      readonly claimer?: Actor;
+    }
   | { readonly kind: 'increment'; readonly by: number; readonly isRefund?: true }
   | { readonly kind: 'spend'; readonly by: number }
   | { readonly kind: 'transfer'; readonly to: Actor; readonly by: number; readonly side: EscrowSide }
@@ -85,6 +93,15 @@ function readAction(json: JsonObject): CounterAction | undefined {
   switch (kind) {
     case 'claim':
       return names === '' ? { kind } : undefined;
+    case 'create': {
+      const regions = readRegions(rest.regions);
+      const claimer = readActor(rest.claimer);
+      if (by === undefined || !regions) return undefined;
+      if (names === 'by,regions') return { kind, by, regions };
+      return names === 'by,claimer,regions' && claimer !== undefined
+        ? { kind, by, regions, claimer }
+        : undefined;
+    }
     case 'increment':
     case 'spend':
       if (kind === 'increment' && names === 'by,isRefund' && rest.isRefund === true && by !== undefined)
@@ -123,6 +140,18 @@ function readAction(json: JsonObject): CounterAction | undefined {
     default:
       return undefined;
   }
+}
+
+/** The protocol allows no more regions. */
+const regionsMax = 100;
+
+/** The shares depend on the order, so the names must ascend. */
+function readRegions(json: Json | undefined): readonly string[] | undefined {
+  if (!Array.isArray(json) || json.length === 0 || json.length > regionsMax) return undefined;
+  const regions = (json as readonly Json[]).flatMap((one) => readActor(one) ?? []);
+  const isValid = (one: string, at: number): boolean =>
+    regionOf(one) === one && one > (regions[at - 1] ?? '');
+  return regions.length === json.length && regions.every(isValid) ? regions : undefined;
 }
 
 function readAmount(json: Json | undefined, min: number): number | undefined {

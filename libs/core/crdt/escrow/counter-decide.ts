@@ -74,8 +74,9 @@ export function decideCounterOperation(
 function decideAction(context: Context, operation: Operation): CounterAction | Rejection {
   switch (operation.op) {
     case 'increment':
+      return decideIncrement(context, operation);
     case 'spend':
-      return decideMove(context, operation, operation.op);
+      return decideMove(context, operation, 'spend');
     case 'refund':
       return decideRefund(context, operation);
     case 'transfer':
@@ -95,6 +96,36 @@ function decideAction(context: Context, operation: Operation): CounterAction | R
     default:
       return unknownOperation('bounded-counter', operation, clientOperations);
   }
+}
+
+/** Only the leader of a strong type can rule out a concurrent creation. */
+function decideIncrement(context: Context, operation: Operation): CounterAction | Rejection {
+  const { isCreation, isStrong, mayWrite } = context.stamp;
+  return isCreation && !isStrong && mayWrite?.(2)
+    ? decideCreation(context, operation)
+    : decideMove(context, operation, 'increment');
+}
+
+/**
+ * Decides the first units. With a maximum, they count against the initial escrow. Before any claim, they need
+ * no escrow of this region: a claim is usable only when it is stable, and its region then knows this creation.
+ */
+function decideCreation(context: Context, operation: Operation): CounterAction | Rejection {
+  const { escrow, initial, bounds, cluster, stamp } = context;
+  const added = wrongArguments(operation, ['by']) ?? readAmount(operation, 'by');
+  if (typeof added !== 'number') return added;
+  if (leavesRange(context, added)) return outOfRange('/by', 'The value would leave ±(2^53−1).');
+  const by = added + (escrow.creations.find(({ dot }) => sameDot(dot, stamp.dot))?.by ?? 0);
+  const claimer = bounds.max === undefined ? undefined : escrow.claims[0]?.actor;
+  const needsEscrow = claimer !== undefined || (bounds.max !== undefined && by > initial.increment);
+  const shortage = needsEscrow ? checkBalance(context, 'increment', by) : undefined;
+  if (shortage) return shortage;
+  const regions = cluster.sharingRegions;
+  if (!regions)
+    return notYetStable(
+      'A creation divides its units among the regions, and they are agreeing on who takes part after a join, a removal or an upgrade. That needs all of them. Retry later.',
+    );
+  return { kind: 'create', by, regions, ...(claimer !== undefined && { claimer }) };
 }
 
 function decideMove(context: Context, operation: Operation, kind: EscrowSide): CounterAction | Rejection {

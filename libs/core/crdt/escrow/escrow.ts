@@ -11,6 +11,14 @@ import {
   storedString,
 } from '../state-codec.js';
 import type { EscrowSide } from './counter-change.js';
+import {
+  createdUnits,
+  decodeCreation,
+  encodeCreation,
+  regionsWithShare,
+  shareOf,
+  type Creation,
+} from './creations.js';
 
 /*
  * The state of a bounded counter.
@@ -36,7 +44,8 @@ import type { EscrowSide } from './counter-change.js';
  * - The value is the minimum plus `totalOf` the side `spend`.
  * - Reserved units are in no account. With a maximum, both totals and the reserved units add up to
  *   `max - min`.
- * - `accounts` includes the amounts of `unstableCredits`, and does not include the initial escrow.
+ * - `accounts` includes the amounts of `unstableCredits`, and includes neither the initial escrow nor the
+ *   shares of `creations`. With a maximum, the created units count against the initial escrow.
  * - An account whose sides are both 0 is absent, so that equal states have equal bytes.
  */
 
@@ -91,6 +100,7 @@ export interface Escrow {
   /** True once the least claim is stable, so that no lesser one can arrive. */
   readonly isClaimFinal: boolean;
   readonly reservations: readonly Reservation[];
+  readonly creations: readonly Creation[];
 }
 
 export const emptyEscrow: Escrow = {
@@ -99,6 +109,7 @@ export const emptyEscrow: Escrow = {
   claims: [],
   isClaimFinal: false,
   reservations: [],
+  creations: [],
 };
 
 const emptyAccount: Account = { spend: 0, increment: 0 };
@@ -160,6 +171,12 @@ export function takeReservation(
 /** The escrow that a new counter starts with. */
 export type InitialEscrow = Readonly<Record<EscrowSide, number>>;
 
+/** The part of the initial escrow that the creations have left. */
+function leftOfInitial({ creations }: Escrow, initial: InitialEscrow, side: EscrowSide): ExactSum {
+  const needsRoom = side === 'increment' && initial.increment > 0;
+  return needsRoom ? addExactly(initial.increment, -createdUnits(creations)) : initial[side];
+}
+
 /** The escrow of a region, including unstable credits. */
 export function balanceOf(
   escrow: Escrow,
@@ -168,7 +185,9 @@ export function balanceOf(
   side: EscrowSide,
 ): ExactSum {
   const [claim] = escrow.claims;
-  let balance: ExactSum = claim && regionOf(claim.actor) === region ? initial[side] : 0;
+  let balance: ExactSum =
+    claim && regionOf(claim.actor) === region ? leftOfInitial(escrow, initial, side) : 0;
+  if (side === 'spend') balance = addExactly(balance, shareOf(escrow.creations, region));
   for (const [actor, account] of escrow.accounts) {
     if (regionOf(actor) === region) balance = addExactly(balance, account[side]);
   }
@@ -194,14 +213,17 @@ export function usableBalanceOf(
   }
   const [claim] = escrow.claims;
   if (claim && regionOf(claim.actor) === region && !escrow.isClaimFinal && !isStable(claim)) {
-    usable = addExactly(usable, -initial[side]);
+    usable = addExactly(usable, -leftOfInitial(escrow, initial, side));
   }
   return usable > 0 ? Number(usable) : 0;
 }
 
-/** The actors with an account, including the owner of the initial escrow. */
-export function actorsWithEscrow({ accounts, claims: [claim] }: Escrow): readonly Actor[] {
-  return [...accounts.keys(), ...(claim ? [claim.actor] : [])];
+/**
+ * The actors with an account, including the owner of the initial escrow. The name of a region stands for its
+ * share of the created units.
+ */
+export function actorsWithEscrow({ accounts, claims: [claim], creations }: Escrow): readonly Actor[] {
+  return [...accounts.keys(), ...(claim ? [claim.actor] : []), ...regionsWithShare(creations)];
 }
 
 /** The regions with an account, sorted. */
@@ -211,7 +233,8 @@ export function regionsWithEscrow(escrow: Escrow): readonly string[] {
 
 /** The escrow of all actors, including the initial escrow, claimed or not. */
 export function totalOf(escrow: Escrow, initial: InitialEscrow, side: EscrowSide): ExactSum {
-  let sum: ExactSum = initial[side];
+  let sum = leftOfInitial(escrow, initial, side);
+  if (side === 'spend') sum = addExactly(sum, createdUnits(escrow.creations));
   for (const account of escrow.accounts.values()) sum = addExactly(sum, account[side]);
   return sum;
 }
@@ -242,7 +265,7 @@ export function findStableCredits(
 }
 
 export function encodeEscrow(escrow: Escrow): JsonObject {
-  const { accounts, claims, isClaimFinal, reservations, unstableCredits } = escrow;
+  const { accounts, claims, creations, isClaimFinal, reservations, unstableCredits } = escrow;
   const balances = [...accounts].map(([actor, { spend, increment }]): [string, Json] => [
     actor,
     [encodeSum(spend), encodeSum(increment)],
@@ -250,6 +273,7 @@ export function encodeEscrow(escrow: Escrow): JsonObject {
   return {
     accounts: Object.fromEntries(balances),
     claims: claims.map(encodeDot),
+    ...(creations.length > 0 && { creations: creations.map(encodeCreation) }),
     isClaimFinal,
     reservations: reservations.map(({ dot, by, untilMillis, mayBeDuplicate }) => [
       encodeDot(dot),
@@ -280,6 +304,7 @@ export function decodeEscrow(json: Json): Escrow {
       };
     }),
     claims: storedArray(stored.claims).map(decodeDot),
+    creations: storedArray(stored.creations ?? []).map(decodeCreation),
     isClaimFinal: stored.isClaimFinal === true,
     reservations: storedArray(stored.reservations).map((one) => {
       const [dot, by, untilMillis, mayBeDuplicate] = storedArray(one);
