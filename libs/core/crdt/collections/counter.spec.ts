@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { scenario } from '@atoll/test/properties/scenario.js';
 import type { Json } from '../../encoding/json.js';
 import type { Operation } from '../policy.js';
-import { counter, growOnlyCounter } from './counter.js';
+import { counter } from './counter.js';
+import { growOnlyCounter } from './grow-only-counter.js';
 
 const by = (amount: Json): Operation => ({ op: 'increment', by: amount });
 const most = Number.MAX_SAFE_INTEGER;
