@@ -3,6 +3,7 @@ import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
 import { changedPartsMax, findFallback } from './find-fallback.js';
 import { hasHiddenRules } from './hidden-rules.js';
+import { listTransforms } from './list-transforms.js';
 import { SchemaError } from './schema-error.js';
 import { examplesWith, jsonExamples } from '@atoll/core/policies/example-values.js';
 import type { StandardIssue, StandardSchema } from './standard-schema.js';
@@ -29,6 +30,11 @@ export function toValueSchema(schema: StandardSchema): ValueSchema {
   return {
     description: describe(standard),
     hasHiddenRules: () => hasHiddenRules(standard),
+    transforms: () =>
+      listTransforms(schema)?.map(({ path, apply }) => ({
+        path,
+        apply: (value) => tryTransform(apply, value),
+      })),
     jsonSchemas: () => ({
       input: withoutRemarks(jsonSchemaOf(standard, 'input')),
       output: withoutRemarks(jsonSchemaOf(standard, 'output')),
@@ -136,6 +142,15 @@ function tryExample(
     return { isPromise: false, isAccepted: true, output: toJson(result.value) };
   } catch {
     return { isPromise: false, isAccepted: false };
+  }
+}
+
+function tryTransform(apply: (value: unknown) => unknown, value: Json): Json | undefined {
+  try {
+    const output = apply(value);
+    return isThenable(output) ? undefined : toJson(output);
+  } catch {
+    return undefined;
   }
 }
 

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
+import { z as z3 } from 'zod/v3';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import * as s from '@atoll/schema';
 import { compareSnapshots, type HarmfulChange } from './compare-snapshots.js';
@@ -459,5 +460,68 @@ describe('a change that stored values fit, but that harms readers', () => {
     ['cart.f changes references from "cart" to none', title({ references: 'cart' }), title()],
   ])('needs --accept: %s', (change, ...releases) => {
     expectToNeedAccept(change, releases);
+  });
+});
+
+describe('a change of how the keys of a query are normalized', () => {
+  const byField = (f: Field): Release => cart({ indexes: { byF: { by: ['f'] } } }, { f });
+  const key = (schema: z.ZodType | z3.ZodTypeAny): Release => byField(s.lastWriterWins(schema as z.ZodType));
+  const code = text.regex(/^[a-z]{2}-\d{9}$/i);
+  const filled = text.refine((given) => given !== '');
+  const rounded = (factor: number) => z.number().overwrite((given) => Math.round(given * factor) / factor);
+
+  it.each<[string, ...Release[]]>([
+    ['a new transform', key(text), key(text.toLowerCase())],
+    ['a second transform', key(text.trim()), key(text.trim().toLowerCase())],
+    ['another transform', key(text.toUpperCase()), key(text.toLowerCase())],
+    ['another function', key(lower(text)), key(text.transform((given) => given.trim()))],
+    ['another Unicode form', key(text.normalize('NFC')), key(text.normalize('NFKC'))],
+    ['another precision', key(rounded(100)), key(rounded(10))],
+    ['a transform beside a refinement', key(filled), key(filled.trim())],
+    ['a removed transform', key(filled.trim()), key(filled)],
+    ['a transform behind a pattern', key(code.toUpperCase()), key(code.toLowerCase())],
+    ['a transform of one rare value', key(text), key(text.overwrite((given) => given.replace('UK', 'GB')))],
+    ['a transform within a pipe', key(text.pipe(text).pipe(text)), key(text.pipe(text.trim()).pipe(text))],
+    ['a nullable transform', key(text.nullable()), key(text.trim().nullable())],
+    ['normalized URLs', key(z.url()), key(z.url({ normalize: true }))],
+    [
+      'a property',
+      key(z.object({ a: text.trim(), b: text })),
+      key(z.object({ a: text.trim(), b: text.trim() })),
+    ],
+    ['another library', key(z3.string()), key(z3.string().toLowerCase())],
+    ['elements of a set', byField(s.addWinsSet(text)), byField(s.addWinsSet(text.toLowerCase()))],
+    ['siblings', byField(s.multiValue(text)), byField(s.multiValue(text.toLowerCase()))],
+    ['a field that only filters use', value(text), value(text.toLowerCase())],
+    ['a field that returns', key(text), cart(), key(text.toLowerCase())],
+  ])('needs --accept: %s', (_name, ...releases) => {
+    expectToNeedAccept('cart.f changes its transforms', releases);
+  });
+
+  it.each<[string, ...Release[]]>([
+    ['a new field', cart(), key(text.toLowerCase())],
+    ['a new refinement', key(text.trim()), key(filled.trim())],
+    ['a wider limit', key(text.trim().max(3)), key(text.trim().max(99).nullable())],
+    ['an equivalent function', key(text.trim()), key(text.overwrite((given) => given.trimStart().trimEnd()))],
+    [
+      'a map, which has no queries',
+      field(s.addWinsMap(s.multiValue(text))),
+      field(s.addWinsMap(s.multiValue(text.trim()))),
+    ],
+    ['a property without an index', object({ a: text }), object({ a: text, b: text.trim().optional() })],
+    ['a recursive schema', key(tree({ a: text.trim() })), key(tree({ a: text.trim(), b: int.optional() }))],
+  ])('is not found in %s', (_name, ...releases) => {
+    expect(changesOf(releases)).toEqual([]);
+  });
+
+  it('is not found if an older snapshot has not recorded the transforms', () => {
+    const declared = snapshotOf(key(text.toLowerCase()));
+    const older = JSON.stringify(declared, (name, part: unknown) =>
+      name === 'transforms' ? undefined : part,
+    );
+    expect(compareSnapshots(JSON.parse(older) as Snapshot, declared)).toEqual({
+      changes: [],
+      next: declared,
+    });
   });
 });

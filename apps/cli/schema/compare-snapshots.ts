@@ -134,6 +134,10 @@ function compareForReaders(was: TypeSnapshot, is: TypeSnapshot, report: Report):
     const old = propertyOf(was.fields, name);
     if (old?.policy !== now.policy) continue;
     compareQueriedField(name, old, now, report.at(name));
+    const isIndexed = Object.values(is.indexes ?? {}).some(({ by, orderBy }) =>
+      [by, orderBy].flat().includes(name),
+    );
+    compareTransforms(old, now, report.at(name), isIndexed ? 'all-parts' : 'whole-value');
     if (was.publish?.includes(name) && is.publish?.includes(name))
       comparePublished(old, now, report.at(name), 'field');
   }
@@ -173,6 +177,29 @@ function compareQueriedField(name: string, was: FieldSnapshot, is: FieldSnapshot
       ` changes references from ${show(was.references)} to ${show(is.references)}`,
       'Reads that include the referenced entity fail, or return another entity',
       'Declare a new field',
+    );
+}
+
+/**
+ * Transforms also apply to the keys of queries and filters, but stored values are not converted. Filters
+ * rarely compare whole objects, so the transforms of properties count only for an indexed field.
+ */
+function compareTransforms(
+  was: FieldSnapshot,
+  is: FieldSnapshot,
+  report: Report,
+  scope: 'all-parts' | 'whole-value',
+): void {
+  const isUnrecorded = was.unchecked && !was.transforms;
+  if (isUnrecorded || is.merge) return;
+  // The report of such a value schema already says that queries can miss stored values.
+  if (misfitsOf(compareValues(was.value ?? {}, is.value ?? {})).length > 0) return;
+  const paths = scope === 'all-parts' ? Object.keys({ ...was.transforms, ...is.transforms }) : [''];
+  if (paths.some((path) => show(was.transforms?.[path]) !== show(is.transforms?.[path])))
+    report.needsAccept(
+      ' changes its transforms',
+      'They also apply to the keys of queries and filters, which can then miss stored values: with toLowerCase(), no query finds a stored "Ada"',
+      'Write the stored values again in their new form after the deploy, or declare a new field',
     );
 }
 

@@ -3,9 +3,11 @@ import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
 import { timesOf } from '@atoll/core/crdt/times-of.js';
+import { fingerprintTransforms } from './fingerprint-transforms.js';
 
 export type ByName<T> = Readonly<Record<string, T>>;
 
@@ -51,6 +53,11 @@ export interface FieldSnapshot extends ValueSnapshot {
   readonly sqlType?: SqlType;
   /** Indexes and filters compare its times as instants. */
   readonly time?: true;
+  /**
+   * Fingerprints of the transforms that apply to the keys of queries, by path. Only an `unchecked` field that
+   * queries can use has them. Snapshots of earlier versions of Atoll have none.
+   */
+  readonly transforms?: ByName<readonly string[]>;
   /** The rank of each status. */
   readonly statuses?: ByName<number>;
   readonly removedStatuses?: ByName<number>;
@@ -100,6 +107,8 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
   const { statuses, ranks, merged } = innermost;
   const stored = policy.valueSchema && valueSnapshot(policy.valueSchema);
   const sqlType = sqlTypeOf(policy.valueSchema?.description);
+  const { index } = definitionOf(policy.description);
+  const keySchema = (index.by ?? index.orderBy) && !merged ? policy.valueSchema : undefined;
   return {
     policy: policyText(description),
     ...(fallback !== undefined && fallback !== null && { default: fallback }),
@@ -110,6 +119,7 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
     ...stored,
     ...(sqlType !== sqlTypeOf(stored?.value) && { sqlType }),
     ...(!description.of && timesOf(policy) && { time: true }),
+    ...(keySchema && stored?.unchecked && { transforms: fingerprintTransforms(keySchema) }),
   };
 }
 
