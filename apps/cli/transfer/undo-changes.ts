@@ -9,7 +9,7 @@ import type {
 import type { RegionClient } from '@atoll/client/admin';
 import { pagesOf } from '@atoll/client/internal';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import { undoNote } from '@atoll/core/entity/period-changes.js';
+import { undoNoteOf } from '@atoll/core/entity/period-changes.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 
@@ -65,8 +65,11 @@ function listChanged(
   );
 }
 
-function reasonToSkip({ error, later }: ChangedInPeriod): string | undefined {
-  return error ?? (later ? `changed later, ${describeStamp(later)}` : undefined);
+function reasonToSkip({ error, first, later }: ChangedInPeriod): string | undefined {
+  if (error !== null || later === null) return error ?? undefined;
+  return later.dot === first?.dot
+    ? `its first change is an undo, ${describeStamp(later)}; to revert that undo, give --until`
+    : `changed later, ${describeStamp(later)}`;
 }
 
 export function describeStamp({ caller, time }: ChangeStamp): string {
@@ -80,7 +83,7 @@ function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
     value: restorable,
     creates: true,
     derivesMutationIds: true,
-    note: `${undoNote} of ${first?.dot}`,
+    note: undoNoteOf(first?.dot ?? ''),
     async findObjection(present, { changes }) {
       if (present.version === version) return undefined;
       // This is read after `present`, so it has every change that the write would replace.

@@ -290,7 +290,90 @@ describe('atoll undo', () => {
 
     expect(await resultsOf(line)).toEqual({ large: 'reverted' });
     expect(await valueOf('card/large')).toEqual(before);
-    expect(await resultsOf(`card --since ${undone} --apply`)).toEqual({ large: 'deleted' });
+    expect(await resultsOf(`card --since ${undone} --until ${await now()} --apply`)).toEqual({
+      large: 'deleted',
+    });
+  });
+
+  describe.each(['script', 'operator'] as const)('after an undo of two mistakes by the %s', (caller) => {
+    /** Writes both mistakes, and returns the times around them. */
+    async function makeMistakes(id: string) {
+      await write(client('app'), `card/${id}`, [title('correct')]);
+      const start = await now();
+      await write(client(caller), `card/${id}`, [title('wrong')]);
+      const middle = await now();
+      await write(client(caller), `card/${id}`, [title('worse')]);
+      return { start, middle, end: await now() };
+    }
+    const run = async (id: string, period: string) => (await undo(`card ${id} ${period} --apply`))[id];
+    const titleOf = async (id: string) => (await valueOf(`card/${id}`))?.title;
+
+    it('brings no mistake back for a part of the period', async () => {
+      const id = `part-${caller}`;
+      const { start, middle, end } = await makeMistakes(id);
+      expect(await run(id, `--since ${start}`)).toMatchObject({ result: 'reverted' });
+      for (const until of ['', ` --until ${end}`, ` --until ${await now()}`])
+        for (const by of ['', ` --caller ${caller}`]) {
+          const period = `--since ${middle}${until}${by}`;
+          expect(await run(id, period), period).toMatchObject({ result: 'skipped' });
+          expect((await atoll(`undo card ${id} --since ${start}${until}${by} --apply`)).out).toContain(
+            '1 unchanged',
+          );
+        }
+      expect(await titleOf(id)).toBe('correct');
+    });
+
+    it('does not revert that undo for a period without an end', async () => {
+      const id = `open-${caller}`;
+      const { start, end } = await makeMistakes(id);
+      await run(id, `--since ${start}`);
+      for (const by of ['', ' --caller operator'])
+        expect(await run(id, `--since ${end}${by}`)).toMatchObject({
+          result: 'skipped',
+          reason: expect.stringContaining('--until') as string,
+        });
+      expect(await titleOf(id)).toBe('correct');
+    });
+
+    it('undoes a part of the period once that undo is reverted, and then the rest', async () => {
+      const id = `narrower-${caller}`;
+      const { start, middle, end } = await makeMistakes(id);
+      await run(id, `--since ${start}`);
+      await run(id, `--since ${end} --until ${await now()}`);
+      expect(await titleOf(id)).toBe('worse');
+      await run(id, `--since ${middle}`);
+      expect(await titleOf(id)).toBe('wrong');
+      await run(id, `--since ${start}`);
+      expect(await run(id, `--since ${middle}`)).toMatchObject({ result: 'skipped' });
+      expect(await titleOf(id)).toBe('correct');
+    });
+
+    it('brings no mistake back for a period that overlaps a further undo', async () => {
+      const id = `overlap-${caller}`;
+      const { start, middle } = await makeMistakes(id);
+      await run(id, `--since ${start}`);
+      const again = await now();
+      await write(client(caller), `card/${id}`, [title('worst')]);
+      expect(await run(id, `--since ${again}`)).toMatchObject({ result: 'reverted' });
+      expect(await run(id, `--since ${middle}`)).toMatchObject({ result: 'skipped' });
+      expect(await titleOf(id)).toBe('correct');
+    });
+  });
+
+  it('keeps an earlier undo that the next mistake had not seen', async () => {
+    await write(client('app'), 'card/unseen', [title('correct')]);
+    const since = await now();
+    await write(client('app'), 'card/unseen', [title('wrong')]);
+    await converged();
+    servers.cut();
+    await undo(`card unseen --since ${since} --apply --alone`);
+    await now();
+    await write(client('script', 'eu'), 'card/unseen', [vote]);
+    servers.heal();
+    expect(await resultsOf(`card unseen --since ${since} --caller script --apply`)).toEqual({
+      unseen: 'reverted',
+    });
+    expect(await valueOf('card/unseen')).toMatchObject({ title: 'correct', votes: 0 });
   });
 
   it('leaves bounded counters and one-way fields, unless a delete has emptied them', async () => {

@@ -414,7 +414,7 @@ const changedEntities = z
             .meta({ description: 'The fields to which `restorable` does not give their earlier value' }),
           later: changeStamp.nullable().meta({
             description:
-              'The last change by another caller after `first`, or by any caller after the period. Changes of `atoll undo` do not count',
+              'The last change by another caller after `first`, or by any caller after the period. A change of `atoll undo` counts only if it has reverted a change before `first`, or if it is `first` and the period has no end',
           }),
           error: z
             .string()

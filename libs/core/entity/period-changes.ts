@@ -1,4 +1,4 @@
-import { dotKey, type Dot } from '../clocks/dot.js';
+import { dotKey, parseDot, type Dot } from '../clocks/dot.js';
 import {
   includes,
   union,
@@ -16,10 +16,25 @@ import type { EntityState } from './entity-state.js';
  * `atoll undo` reverts what one caller did in a period, such as a faulty job between 10:00 and 10:05. For
  * each entity it needs the version before that caller's first change. It must also know whether a later
  * change exists, which it would overwrite. This file finds both in one pass over the events.
+ *
+ * The changes of an undo are no later changes, so an interrupted undo can run again. Two exceptions keep a
+ * mistake from returning. Suppose that an undo has reverted changes at 10:01 and 10:03:
+ *
+ * - An undo since 10:02 would restore the value of 10:01. So an undo that went further back is a later change.
+ * - An undo since 10:04 finds only the first undo, and would revert it. So only a period with an end can do
+ *   that. A part of the first period ends before the first undo ran.
  */
 
-/** The note of each change that `atoll undo` writes begins with this. */
-export const undoNote = 'atoll undo';
+const undoNotePrefix = 'atoll undo of ';
+
+/**
+ * The note of each change that `atoll undo` writes. It is stored, so its form never changes.
+ *
+ * @param firstDot the first change that the undo reverts
+ */
+export function undoNoteOf(firstDot: string): string {
+  return `${undoNotePrefix}${firstDot}`;
+}
 
 /** Stands for the caller of an expiry. */
 const expiryCaller = 'atoll.expiry';
@@ -50,9 +65,16 @@ export interface PeriodSummary {
   readonly earlier: VersionVector;
   /**
    * The last change that an undo would overwrite: by another caller after the first change, or after the
-   * period.
+   * period. Without one, an earlier undo that must stay. That can be `first` itself.
    */
   readonly later: ChangeStamp | undefined;
+}
+
+/** A change that `atoll undo` has written. */
+interface Undo {
+  readonly stamp: ChangeStamp;
+  /** The first change that it reverts. */
+  readonly reverted: Dot;
 }
 
 interface CallerChanges {
@@ -66,13 +88,14 @@ interface CallerChanges {
 
 /**
  * Summarizes the events of an entity since the start of a period (ADR 0032). It takes them in any order, and
- * keeps only a few per caller, and the dots of deletes.
+ * keeps only a few per caller, the changes of undos, and the dots of deletes.
  */
 export class PeriodChanges {
   private readonly callers = new Map<string, CallerChanges>();
   /** The first attempt of each retried command, by its canonical dot. */
   private readonly retried = new Map<string, ChangeStamp>();
   private readonly deletes: Dot[] = [];
+  private readonly undos: Undo[] = [];
   /** The events that the changes of each field had seen. */
   private readonly seenByField = new Map<FieldKey, VersionVector>();
 
@@ -111,11 +134,14 @@ export class PeriodChanges {
       last.caller === first.caller ? !this.isInPeriod(last) : compareEvents(last, first) > 0;
     const lasts = all.flatMap(({ last }) => last ?? []).sort(compareEvents);
     // The first change may not have seen earlier ones from other regions.
-    const earlier = all
-      .filter(({ last }) => last !== undefined && compareEvents(last, first) < 0)
-      .reduce((vector, { seen }) => union(vector, seen), union(this.start, first.context));
+    const isEarlier = (stamp: ChangeStamp | undefined): boolean =>
+      stamp !== undefined && compareEvents(stamp, first) < 0;
+    const earlier = [
+      ...all.filter(({ last }) => isEarlier(last)).map(({ seen }) => seen),
+      ...this.undos.filter(({ stamp }) => isEarlier(stamp)).map(({ stamp }) => versionAfter(stamp)),
+    ].reduce((vector, seen) => union(vector, seen), union(this.start, first.context));
     const hasDelete = this.callers.get(first.caller)?.hasDelete === true;
-    return { first, hasDelete, earlier, later: lasts.findLast(isLater) };
+    return { first, hasDelete, earlier, later: lasts.findLast(isLater) ?? this.undoToKeep(first, earlier) };
   }
 
   /**
@@ -130,6 +156,25 @@ export class PeriodChanges {
     return emptying.length > 0 ? withoutDots(this.present.seen, emptying) : undefined;
   }
 
+  /** The undo whose mistake would return if the entity got its value at `earlier` again. */
+  private undoToKeep(first: ChangeStamp, earlier: VersionVector): ChangeStamp | undefined {
+    const revertsUndo = revertedBy(first) !== undefined;
+    if (revertsUndo && this.period.untilMillis === Infinity) return first;
+    const isSelected = (stamp: ChangeStamp): boolean =>
+      revertsUndo && stamp.caller === first.caller && this.isInPeriod(stamp);
+    const newestFirst = this.undos
+      .filter(({ stamp }) => compareEvents(stamp, first) > 0 && !isSelected(stamp))
+      .sort((a, b) => compareEvents(b.stamp, a.stamp));
+    // An undo also reverts the undos since its first reverted change. Those no longer have an effect.
+    let revertedSince: Dot | undefined;
+    for (const { stamp, reverted } of newestFirst) {
+      if (revertedSince && includes(versionAfter(stamp), revertedSince)) continue;
+      if (includes(earlier, reverted)) return stamp;
+      revertedSince = reverted;
+    }
+    return undefined;
+  }
+
   private count(stamp: ChangeStamp): void {
     const changes = getOrPut(this.callers, stamp.caller, (): CallerChanges => ({
       hasDelete: false,
@@ -139,15 +184,28 @@ export class PeriodChanges {
       changes.first = earlierOf(changes.first, stamp);
       changes.hasDelete ||= stamp.kind === 'delete';
     }
-    if (stamp.note?.startsWith(undoNote) === true) return;
+    const reverted = revertedBy(stamp);
+    if (reverted) {
+      this.undos.push({ stamp, reverted });
+      return;
+    }
     if (changes.last === undefined || compareEvents(changes.last, stamp) < 0) changes.last = stamp;
-    changes.seen = withDot(union(changes.seen, stamp.context), stamp.dot);
+    changes.seen = union(changes.seen, versionAfter(stamp));
   }
 
   private isInPeriod({ dot, time, caller }: ChangeStamp): boolean {
     const { untilMillis, caller: wanted = caller } = this.period;
     return caller === wanted && time.wallMillis <= untilMillis && includes(this.present.seen, dot);
   }
+}
+
+/** The first change that an undo reverts; `undefined` for any other change. */
+function revertedBy({ note }: ChangeStamp): Dot | undefined {
+  return note?.startsWith(undoNotePrefix) ? parseDot(note.slice(undoNotePrefix.length))?.dot : undefined;
+}
+
+function versionAfter({ context, dot }: ChangeStamp): VersionVector {
+  return withDot(context, dot);
 }
 
 function earlierOf(a: ChangeStamp | undefined, b: ChangeStamp): ChangeStamp {
