@@ -429,9 +429,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'DEADLINE_EXCEEDED',
     title: 'The response was not ready in time',
     meaning:
-      'The work was not done within `Atoll-Max-Wait`, or the request arrived too slowly. `detail` says what the region waited for. A write may have taken effect.',
+      'The work was not done within `Atoll-Max-Wait`, or the request arrived too slowly. `detail` says what the region waited for. A write may have taken effect. The client library also uses this code if a search for matches takes longer than its `timeoutMillis`.',
     whatToDo:
-      'Retry with the same mutation id. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
+      'Retry with the same mutation id. Allow a longer `Atoll-Max-Wait`, or send less work in one request. For a query, declare an index with the fields of its filter, or use `queryAll`.',
   },
   unavailable: {
     httpStatus: 503,

@@ -24,7 +24,7 @@ export { covers, union } from './live/values.js';
 export * from './live/wire.js';
 export { digestOf, RequestIds } from './request-ids.js';
 export { unchangedFields } from './restore/unchanged-fields.js';
-export { pagesOf, readAllConflicts } from './pages.js';
+export { isBlankPage, pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export { outsideTrace, traceCall, traceparentOfCall } from './tracing.js';
 export type { Failover } from './failover.js';

@@ -1,5 +1,5 @@
 import { pageSizeMax } from '@atoll/api/limits.js';
-import type { Conflict } from '@atoll/api/types.js';
+import type { Conflict, ConflictPage } from '@atoll/api/types.js';
 import type { RegionClient } from './region-client.js';
 import { retryCall } from './retry.js';
 
@@ -13,6 +13,11 @@ export async function* pagesOf<Page extends { readonly next?: string | null | un
     yield page;
     after = page.next ?? undefined;
   } while (after !== undefined);
+}
+
+/** True for a page of conflicts that has nothing to show, and is not the last one. */
+export function isBlankPage({ conflicts, skipped, next }: ConflictPage): boolean {
+  return conflicts.length === 0 && skipped.length === 0 && next !== null;
 }
 
 /** The open and past conflicts that a region lists. */

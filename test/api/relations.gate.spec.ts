@@ -1,7 +1,8 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { IncomingMessage } from 'node:http';
-import { beforeAll, describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import { beforeAll, describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
+import { ConflictLists } from '@atoll/engine/reads/conflict-lists.js';
 import {
   addWinsSet,
   boundedCounter,
@@ -40,8 +41,12 @@ const schema = defineAtoll({
       consistency: 'strong',
     }),
     row: entity({
-      fields: { rank: lastWriterWins(z.int()), isRare: lastWriterWins(z.boolean()) },
-      indexes: { byRank: { orderBy: 'rank' } },
+      fields: {
+        rank: lastWriterWins(z.int()),
+        shelf: lastWriterWins(z.int()),
+        isRare: lastWriterWins(z.boolean()),
+      },
+      indexes: { byRank: { orderBy: 'rank' }, byShelf: { by: ['shelf'], orderBy: 'rank' } },
     }),
   },
 });
@@ -50,7 +55,7 @@ const tokens = [
   { name: 'blog', role: 'write', token: 'a'.repeat(32) },
   { name: 'archive', role: 'read', token: 'b'.repeat(32), types: { article: 'read' } },
 ] as const;
-const { servers, client, everywhere } = useTwoRegions(schema, tokens);
+const { servers, client, everywhere, atoll } = useTwoRegions(schema, tokens);
 const options = { connectMillis: 30_000 };
 const session = () => client('us', options).session();
 
@@ -209,32 +214,109 @@ describe('a filter', { timeout: 120_000 }, () => {
   ])('and other options fail with %s: %j', async (code, query) => {
     await expect(session().article.query('byTitle', query as never)).rejects.toMatchObject({ code });
   });
+});
 
-  it('returns a short page after 10,000 entities, where offset and count fail', async () => {
-    const writer = session();
-    const ranks = Array.from({ length: 11_100 }, (_, rank) => rank);
-    await writer.batch(
-      ranks.map((rank) => ({
+describe('a list of conflicts that begins with empty pages', { timeout: 60_000 }, () => {
+  beforeAll(async () => {
+    servers.cut();
+    await session().article.update('disputed', { topic: 'tea' });
+    await client('eu', options).session().article.update('disputed', { topic: 'cake' });
+    servers.heal();
+    await everywhere(({ article }) => article.read('disputed'));
+  }, 60_000);
+
+  /** The region ends this many pages before it finds a conflict. */
+  function delayConflicts(pages: number): void {
+    const page = Reflect.get(ConflictLists.prototype, 'page');
+    const spy = vi.spyOn(ConflictLists.prototype, 'page');
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementation(async function (this: ConflictLists, query) {
+      const passed = Number(query.after ?? 0);
+      if (passed < pages) return { conflicts: [], skipped: [], next: `${passed + 1}` };
+      return page.call(this, { ...query, after: undefined });
+    });
+  }
+
+  it('continues to the first conflict in the client', async () => {
+    delayConflicts(2);
+    expect((await session().article.conflicts({ id: 'disputed' })).conflicts).toMatchObject([
+      { field: 'topic' },
+    ]);
+  });
+
+  it('continues to the first conflict in the CLI', async () => {
+    delayConflicts(2);
+    const { out } = await atoll('conflicts', 'list', '--type', 'article', '--token', tokens[0].token);
+    expect(out).toContain('disputed');
+  });
+
+  it('fails at the deadline of the client', async () => {
+    delayConflicts(1_000);
+    const { article } = client('us', { ...options, timeoutMillis: 1 }).session();
+    await expect(article.conflicts()).rejects.toMatchObject({ code: 'deadline_exceeded' });
+  });
+});
+
+describe('a filter with 12,400 entities before its first match', { timeout: 120_000 }, () => {
+  const rare = { filter: { isRare: true } };
+  const matches = ['r12400', 'r12401', 'r12499'];
+  const idsOf = (entities: readonly { readonly id: string }[]) => entities.map(({ id }) => id);
+  const rowsWithin = (timeoutMillis: number) => client('us', { ...options, timeoutMillis }).session().row;
+  const hourMillis = 3_600_000;
+
+  beforeAll(async () => {
+    await session().batch(
+      Array.from({ length: 12_500 }, (_, rank) => ({
         type: 'row',
         id: `r${rank}`,
-        create: { rank, isRare: rank === 5 || rank === 11_099 },
+        create: { rank, shelf: 0, isRare: matches.includes(`r${rank}`) },
       })),
     );
-    const rare = { filter: { isRare: true }, limit: 250 };
-    const first = await writer.row.query('byRank', rare);
-    expect(first.entities.map(({ id }) => id)).toEqual(['r5']);
-    expect(await writer.row.query('byRank', { ...rare, after: first.next })).toMatchObject({
-      entities: [{ id: 'r11099' }],
+  }, 120_000);
+
+  it('fills its page', async () => {
+    const row = rowsWithin(hourMillis);
+    const first = await row.query('byRank', { ...rare, limit: 2 });
+    expect(idsOf(first.entities)).toEqual(matches.slice(0, 2));
+    expect(await row.query('byRank', { ...rare, after: first.next })).toMatchObject({
+      entities: [{ id: 'r12499' }],
       next: null,
     });
-    const unused = { filter: {}, count: true, limit: 0 } as const;
-    expect((await writer.row.query('byRank', unused)).count).toBe(10_000);
-    await expect(writer.row.query('byRank', { ...rare, count: true })).rejects.toMatchObject({
+  });
+
+  it('fills its page for 150 values of `in`', async () => {
+    const shelf = Array.from({ length: 150 }, (_, at) => at);
+    const { entities } = await rowsWithin(hourMillis).query('byShelf', { ...rare, in: { shelf } });
+    expect(idsOf(entities)).toEqual(matches);
+  });
+
+  it('skips and counts its matches', async () => {
+    const { entities, count } = await rowsWithin(hourMillis).query('byRank', {
+      ...rare,
+      offset: 2,
+      count: true,
+    });
+    expect([idsOf(entities), count]).toEqual([['r12499'], 3]);
+  });
+
+  it('counts at most 10,000 matches', async () => {
+    const row = rowsWithin(hourMillis);
+    const counting = { count: true, limit: 0 } as const;
+    expect((await row.query('byRank', { ...counting, filter: {} })).count).toBe(10_000);
+    await expect(row.query('byRank', { ...counting, filter: { isRare: false } })).rejects.toMatchObject({
       code: 'too_large',
     });
-    await expect(writer.row.query('byRank', { ...rare, offset: 2 })).rejects.toMatchObject({
-      code: 'too_large',
+  });
+
+  it.each([{}, { offset: 1 }, { count: true }])('fails at the deadline: %j', async (more) => {
+    await expect(rowsWithin(1).query('byRank', { ...rare, ...more })).rejects.toMatchObject({
+      code: 'deadline_exceeded',
+      message: expect.stringContaining('queryAll') as string,
     });
+  });
+
+  it('has no deadline in a loop over all entities', async () => {
+    expect(idsOf(await collect(rowsWithin(1).queryAll('byRank', rare)))).toEqual(matches);
   });
 });
 

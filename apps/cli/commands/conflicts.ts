@@ -9,7 +9,7 @@ import {
   restoreSide,
   type RegionClient,
 } from '@atoll/client/admin';
-import { pagesOf, unchangedFields } from '@atoll/client/internal';
+import { isBlankPage, pagesOf, unchangedFields } from '@atoll/client/internal';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
@@ -66,15 +66,9 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
       invocation.run(async (output) => {
         const { type, id, field, decision, after, limit } = flags;
         const region = await connectRegion(flags);
-        const page = await region.conflicts({
-          state: stateOf(flags),
-          type,
-          id,
-          field,
-          decision,
-          after,
-          limit,
-        });
+        const query = { state: stateOf(flags), type, id, field, decision, limit } as const;
+        let page = await region.conflicts({ ...query, after });
+        while (isBlankPage(page)) page = await region.conflicts({ ...query, after: page.next ?? undefined });
         output.answer(page, () => {
           output.table(conflictTable(page.conflicts, flags));
           for (const entity of page.skipped) output.hint(describeSkipped(entity));

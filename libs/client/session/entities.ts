@@ -2,7 +2,7 @@ import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
-import { pagesOf } from '../pages.js';
+import { isBlankPage, pagesOf } from '../pages.js';
 import { selectParameter } from '../region-calls.js';
 import {
   conditionOfRestore,
@@ -72,6 +72,7 @@ import { relist } from '../feeds/relist.js';
 import type { WriteStep } from './steps/request-steps.js';
 import type { FieldList, QueryArguments, Select, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
+import { startDeadline } from './start-deadline.js';
 import { regionOfReservation } from './stock/with-reservation.js';
 
 type ChangeOptions<E, B = Basis> = Conditions<B> &
@@ -271,8 +272,9 @@ export interface EntityApi<E, All = unknown> {
    */
   history(id: string, options?: PageOptions): Promise<HistoryPage<E>>;
   /**
-   * A page of the conflicts of the type, by entity. It can be empty although it has a `next`. The next page
-   * can come from any region.
+   * A page of the conflicts of the type, by entity. The call reads until it finds one, or fails with
+   * `deadline_exceeded` after the client's `timeoutMillis`. A page can be short although it has a `next`. The
+   * next page can come from any region.
    */
   conflicts(options?: ConflictFilter<E> & PageOptions): Promise<ConflictPage<E>>;
   /**
@@ -540,18 +542,28 @@ export class Entities<E> implements EntityApi<E> {
     for (const [name, value] of Object.entries({ id, field, decision }))
       if (name in query) checkText(name, value);
     const page = { type, id, state, field, decision, after: after ?? undefined, limit };
-    const { result, source } = await readInSession(
-      context,
-      type,
-      options,
-      async (region, call) => {
-        await waitForSession(region, { type, id }, call);
-        return region.conflicts(page, { signal: call.signal });
-      },
-      ({ conflicts }) => conflicts.map(({ entityId }) => entityId),
+    const checkDeadline = startDeadline(
+      context.failover,
+      `conflicts of ${type}`,
+      'give an `id`, or use a client with a longer timeout',
     );
-    const { conflicts, skipped, next } = result;
-    return { conflicts: conflicts as readonly Conflict<E>[], skipped, next, ...source };
+    for (;;) {
+      const { result, source } = await readInSession(
+        context,
+        type,
+        options,
+        async (region, call) => {
+          await waitForSession(region, { type, id }, call);
+          return region.conflicts(page, { signal: call.signal });
+        },
+        ({ conflicts }) => conflicts.map(({ entityId }) => entityId),
+      );
+      const { conflicts, skipped, next } = result;
+      if (!isBlankPage(result))
+        return { conflicts: conflicts as readonly Conflict<E>[], skipped, next, ...source };
+      checkDeadline();
+      page.after = next ?? undefined;
+    }
   }
 
   async restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored> {

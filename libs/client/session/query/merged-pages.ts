@@ -2,9 +2,7 @@ import { inValuesMax, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
-
-/** The entities that one call reads to fill a page, to skip or to count, for each part of its query. */
-export const scanBudget = 10_000;
+import type { CheckDeadline } from '../start-deadline.js';
 
 /** Requests of one call that are in flight at a time. */
 const concurrentPartsMax = 8;
@@ -35,7 +33,6 @@ interface MergedPage {
 interface Part {
   readonly query: api.EntityQuery;
   requests: number;
-  scanned: number;
   /** `null` after its last page. */
   next: string | null | undefined;
 }
@@ -59,37 +56,47 @@ export function partsOf(query: api.EntityQuery): readonly api.EntityQuery[] {
  */
 export class MergedPages {
   private readonly parts: readonly Part[];
+  /** Between two rounds of requests, the rows are sorted, and have each entity once. */
   private rows: Row[] = [];
 
   constructor(private readonly query: api.EntityQuery) {
-    this.parts = partsOf(query).map((one) => ({ query: one, requests: 0, scanned: 0, next: query.after }));
+    this.parts = partsOf(query).map((one) => ({ query: one, requests: 0, next: query.after }));
   }
 
-  /**
-   * The next page, with at most `rowsMax` entities.
-   *
-   * @param fillsPage whether parts are continued until the page is full, or one of them has read `scanBudget`
-   *   entities
-   */
-  async read(send: Send, rowsMax: number, fillsPage: boolean): Promise<MergedPage> {
-    const { parts } = this;
-    for (const part of parts) part.scanned = 0;
-    for (let isFirstRound = true; ; isFirstRound = false) {
-      const ids = new Set<string>();
-      const sorted = this.rows
-        .sort((a, b) => this.compare(a.position, b.position))
-        .filter(({ entity }) => !ids.has(entity.id) && ids.add(entity.id));
-      const last = sorted[rowsMax - 1]?.position;
-      const behind = parts.filter(
-        ({ next }) => next !== null && (last === undefined || this.compare(next ?? '', last) < 0),
-      );
-      const mayContinue = isFirstRound || (fillsPage && behind.every(({ scanned }) => scanned < scanBudget));
-      if (behind.length === 0 || !mayContinue) return this.takePage(sorted, rowsMax);
-      // `follow` starts at the feed position of the first response, so no other request may read before it.
-      const alone = behind[0]?.requests === 0 ? behind.splice(0, 1) : [];
-      for (const group of [alone, ...chunksOf(behind, concurrentPartsMax)])
-        await Promise.all(group.map((part) => this.continuePart(send, part, rowsMax)));
+  /** The next `rowsMax` entities. The page has fewer only if it is the last one. */
+  async fill(send: Send, rowsMax: number, checkDeadline: CheckDeadline): Promise<MergedPage> {
+    await this.continueParts(send, rowsMax);
+    while (this.partsBehind(rowsMax).length > 0) {
+      checkDeadline();
+      await this.continueParts(send, rowsMax);
     }
+    return this.takePage(rowsMax);
+  }
+
+  /** The next page after at most one request per part. It can be short or empty, and still have a `next`. */
+  async read(send: Send, rowsMax: number): Promise<MergedPage> {
+    await this.continueParts(send, rowsMax);
+    return this.takePage(rowsMax);
+  }
+
+  /** The parts whose further rows can belong to the next page. */
+  private partsBehind(rowsMax: number): Part[] {
+    const last = this.rows[rowsMax - 1]?.position;
+    return this.parts.filter(
+      ({ next }) => next !== null && (last === undefined || this.compare(next ?? '', last) < 0),
+    );
+  }
+
+  private async continueParts(send: Send, rowsMax: number): Promise<void> {
+    const behind = this.partsBehind(rowsMax);
+    // `follow` starts at the feed position of the first response, so no other request may read before it.
+    const alone = behind[0]?.requests === 0 ? behind.splice(0, 1) : [];
+    for (const group of [alone, ...chunksOf(behind, concurrentPartsMax)])
+      await Promise.all(group.map((part) => this.continuePart(send, part, rowsMax)));
+    const ids = new Set<string>();
+    this.rows = this.rows
+      .sort((a, b) => this.compare(a.position, b.position))
+      .filter(({ entity }) => !ids.has(entity.id) && ids.add(entity.id));
   }
 
   private async continuePart(send: Send, part: Part, rowsMax: number): Promise<void> {
@@ -109,16 +116,15 @@ export class MergedPages {
       this.rows.push({ entity, position, page, syncing });
     }
     part.requests += 1;
-    part.scanned += page.scanned ?? entities.length;
     part.next = page.next;
   }
 
-  private takePage(sorted: readonly Row[], rowsMax: number): MergedPage {
+  private takePage(rowsMax: number): MergedPage {
     const [end = null] = this.parts.flatMap(({ next }) => next ?? []).sort((a, b) => this.compare(a, b));
-    const complete = sorted.filter(({ position }) => end === null || this.compare(position, end) <= 0);
+    const complete = this.rows.filter(({ position }) => end === null || this.compare(position, end) <= 0);
     const rows = complete.slice(0, rowsMax);
     const next = complete.length > rowsMax ? (rows.at(-1)?.position ?? null) : end;
-    this.rows = sorted.slice(rows.length);
+    this.rows = this.rows.slice(rows.length);
     return { rows, next };
   }
 

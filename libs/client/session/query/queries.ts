@@ -1,4 +1,4 @@
-import { pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
+import { countedEntitiesMax, pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityFilter } from '@atoll/schema';
@@ -7,7 +7,7 @@ import type { CallOptions } from '../../api-call.js';
 import type { RegionClient } from '../../region-client.js';
 import { checkedOptions } from '../check-arguments.js';
 import { asSent, asTime, keysInAnyShape } from './may-match.js';
-import { MergedPages, partsOf, scanBudget, type Send } from './merged-pages.js';
+import { MergedPages, partsOf, type Send } from './merged-pages.js';
 import {
   checkedPageOptions,
   readOf,
@@ -19,22 +19,24 @@ import {
 } from '../reads.js';
 import type { Scan } from './scans.js';
 import type { SessionContext } from '../session-context.js';
+import { startDeadline, type CheckDeadline } from '../start-deadline.js';
+
+/** The client holds the skipped entities in memory. */
+export const offsetMax = 10_000;
 
 export interface QueryOptions<E, Counts extends boolean = boolean>
   extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {
   /**
    * Conditions on any fields: `{ paid: true, cents: { gte: 100 }, tags: { contains: 'gift' } }`. The call
-   * reads up to 10,000 entities to fill its page. After that, the page is short or empty, and still has a
-   * `next`. A condition that is `undefined` fails with `invalid_request`.
+   * reads until its page is full, or fails with `deadline_exceeded` after the client's `timeoutMillis`. A
+   * condition that is `undefined` fails with `invalid_request`.
    */
   readonly filter?: EntityFilter<E> | undefined;
-  /**
-   * Skips this many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after`
-   * then.
-   */
+  /** Skips this many entities, at most 10,000. `after` is faster, and has no limit. */
   readonly offset?: number | undefined;
   /**
-   * Counts the entities of all pages, and of each value of `in`. With a `filter`, it fails as `offset` does.
+   * Counts the entities of all pages, and of each value of `in`. With a `filter`, more than 10,000 matches
+   * fail with `too_large`.
    */
   readonly count?: Counts;
 }
@@ -133,11 +135,11 @@ async function queryInSteps<E>(
     ...query
   }: api.EntityQuery & { readonly offset: number },
 ): Promise<QueryPage<E>> {
-  if (offset > scanBudget)
-    throw new AtollError('too_large', `offset: the maximum is ${scanBudget}; use \`after\``, {
+  if (offset > offsetMax)
+    throw new AtollError('too_large', `offset: the maximum is ${offsetMax}; use \`after\``, {
       retryable: false,
     });
-  checkWholeNumber('offset', offset, 0, scanBudget);
+  checkWholeNumber('offset', offset, 0, offsetMax);
   checkWholeNumber('limit', limit, isCounted ? 0 : 1, pageSizeMax);
   const source = { region: '', syncing: false };
   const send: Send = async (request) => {
@@ -147,11 +149,23 @@ async function queryInSteps<E>(
     source.syncing ||= response.syncing;
     return response;
   };
-  const counted = isCounted ? await countEntities(send, query) : { count: undefined, counts: undefined };
-  const after = offset === 0 || limit === 0 ? query.after : await positionAfter(send, query, offset);
+  const checkDeadline = startDeadline(
+    context.failover,
+    `query of ${type}`,
+    'declare an index with the fields of the filter, or use queryAll, which has no deadline',
+  );
+  const counted = isCounted
+    ? await countEntities(send, query, checkDeadline)
+    : { count: undefined, counts: undefined };
+  const after =
+    offset === 0 || limit === 0 ? query.after : await positionAfter(send, query, offset, checkDeadline);
   if (after === null || limit === 0) return { entities: [], next: null, ...counted, ...source };
   loop.pages ??= new MergedPages({ ...query, after });
-  const { rows, next } = await loop.pages.read(send, limit, query.filter !== undefined);
+  // A loop continues after a short page. Without a filter, only the size of its entities makes a page short.
+  const mayBeShort = loop.scan !== undefined || query.filter === undefined;
+  const { rows, next } = await (mayBeShort
+    ? loop.pages.read(send, limit)
+    : loop.pages.fill(send, limit, checkDeadline));
   const shown = rows.filter(({ entity }) => loop.scan?.visit(entity.id) ?? true);
   const entities = shown.map(({ entity, page, syncing }) => {
     // Only these are shown. `follow` must not leave out the changes of the others.
@@ -161,21 +175,21 @@ async function queryInSteps<E>(
   return { entities, next, ...counted, ...source };
 }
 
-/**
- * The `after` that skips `offset` entities; `null` if no entity follows them.
- *
- * @throws AtollError `too_large`
- */
-async function positionAfter(send: Send, query: api.EntityQuery, offset: number): Promise<string | null> {
-  const { rows, next } = await new MergedPages({ ...query, select: [] }).read(send, offset, true);
-  if (rows.length < offset && next !== null) throw overBudget('offset', 'use `after`');
-  return next;
+/** The `after` that skips `offset` entities; `null` if no entity follows them. */
+async function positionAfter(
+  send: Send,
+  query: api.EntityQuery,
+  offset: number,
+  checkDeadline: CheckDeadline,
+): Promise<string | null> {
+  return (await new MergedPages({ ...query, select: [] }).fill(send, offset, checkDeadline)).next;
 }
 
 /** @throws AtollError `too_large` */
 async function countEntities(
   send: Send,
   given: api.EntityQuery,
+  checkDeadline: CheckDeadline,
 ): Promise<Pick<QueryPage<unknown>, 'count' | 'counts'>> {
   const [field = '', values = []] = Object.entries(given.in ?? {})[0] ?? [];
   const query = { ...given, after: undefined, select: given.in ? [field] : [] };
@@ -189,7 +203,7 @@ async function countEntities(
       counts.push(...(result.counts ?? []));
       continue;
     }
-    const rows = await allRows(send, part);
+    const rows = await allRows(send, part, checkDeadline);
     totals.push(rows.length);
     const keysOfRows = rows.map(({ entity }) => keysInAnyShape(entity.value?.[field], 'by'));
     const countSpelled = counterOf(keysOfRows, asSent);
@@ -199,7 +213,7 @@ async function countEntities(
       let count = countSpelled(key);
       // Only the region knows whether the field has times, and so whether other spellings count.
       if (count !== countAsTime(key))
-        count = (await allRows(send, { ...part, in: { [field]: [key] } })).length;
+        count = (await allRows(send, { ...part, in: { [field]: [key] } }, checkDeadline)).length;
       counts.push({ value: values[counts.length] as api.Json, count, isCapped: false });
     }
   }
@@ -208,10 +222,11 @@ async function countEntities(
 }
 
 /** @throws AtollError `too_large` */
-async function allRows(send: Send, query: api.EntityQuery) {
-  const { rows, next } = await new MergedPages(query).read(send, Infinity, true);
-  if (next === null) return rows;
-  throw overBudget('count with a filter', 'declare an index with the fields of the filter');
+async function allRows(send: Send, query: api.EntityQuery, checkDeadline: CheckDeadline) {
+  const { rows } = await new MergedPages(query).fill(send, countedEntitiesMax + 1, checkDeadline);
+  if (rows.length <= countedEntitiesMax) return rows;
+  const detail = `count with a filter: more than ${countedEntitiesMax} entities match; declare an index with the fields of the filter`;
+  throw new AtollError('too_large', detail, { retryable: false });
 }
 
 /** Returns a function that counts the rows with a key. It compares the results of `convert`. */
@@ -224,11 +239,6 @@ function counterOf(
   for (const keys of keysOfRows)
     for (const text of new Set(keys.map(textOf))) counts.set(text, (counts.get(text) ?? 0) + 1);
   return (key) => counts.get(textOf(key)) ?? 0;
-}
-
-function overBudget(what: string, advice: string): AtollError {
-  const detail = `${what}: the query would have to read more than ${scanBudget} entities; ${advice}`;
-  return new AtollError('too_large', detail, { retryable: false });
 }
 
 function checkWholeNumber(name: string, given: number, min: number, max: number): void {
