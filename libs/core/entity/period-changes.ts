@@ -20,7 +20,7 @@ import type { EntityState } from './entity-state.js';
  * The changes of an undo are no later changes, so an interrupted undo can run again. Two exceptions keep a
  * mistake from returning. Suppose that an undo has reverted changes at 10:01 and 10:03:
  *
- * - An undo since 10:02 would restore the value of 10:01. So an undo that went further back is a later change.
+ * - An undo since 10:02 would restore the value of 10:01. So an undo that went further back counts as later.
  * - An undo since 10:04 finds only the first undo, and would revert it. So only a period with an end can do
  *   that. A part of the first period ends before the first undo ran.
  */
