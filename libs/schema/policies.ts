@@ -191,7 +191,7 @@ export function counter(): FieldSchema<
 }
 
 /**
- * A counter that only increases.
+ * A counter that only increases. Increments add up, and whole values merge by their maximum.
  *
  * @example
  * ```ts

@@ -1207,7 +1207,7 @@ export const mutants = [
     rule: '§4',
     name: 'an increment carries no running total',
     file: 'libs/core/crdt/collections/counter.ts',
-    find: ', carried: totalBefore(state.increments, dot)',
+    find: ', carried: totalBefore(increments, dot)',
     replace: '',
     spec: 'libs/core/entity/merge-rules.spec.ts',
     test: 'subtracts a second removal',

@@ -54,7 +54,7 @@ const constants: Readonly<Record<string, string>> = {
   'Size of a page': 'api/limits pageBytesMax',
   'Values in `in` of one request': 'api/limits inValuesMax',
   'Entities that a filter reads per request': 'api/limits pageSizeMax',
-  'Entities that a client call scans, per 100 values of `in`': 'client/session/query/queries offsetMax',
+  'Entities that `offset` skips': 'client/session/query/queries offsetMax',
   'Ids that a loop of `queryAll` remembers': 'client/session/query/scans rememberedIdsMax',
   'Entities that a query counts': 'api/limits countedEntitiesMax',
   'Sum of the counts for all values of `in`': 'api/limits countedEntriesMax',

@@ -230,7 +230,8 @@ export interface EntityApi<E, All = unknown> {
   ): LiveList<Selected<E, Names>>;
   /**
    * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an
-   * entity of an eventual type, which is then merged; for a strong type, only one succeeds.
+   * entity of an eventual type. Equal values then count once, also the first units of a bounded counter, and
+   * unequal ones record a conflict. For a strong type, only one succeeds.
    */
   create<const R extends ReturnedFields<E> = undefined>(
     id: string,

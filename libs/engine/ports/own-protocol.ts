@@ -10,7 +10,9 @@ export const ownProtocol: ProtocolRange = { version: 2, oldest: 1 };
  * The corrections that wait for the switch to `ownProtocol.version`, because an earlier version would misread
  * their events. The status lists them, each as a clause.
  */
-export const awaitedCorrections: readonly string[] = [];
+export const awaitedCorrections: readonly string[] = [
+  'concurrent creations of a bounded or grow-only counter count once',
+];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {
   return one.version >= other.oldest && other.version >= one.oldest;
