@@ -186,6 +186,8 @@ interface Region {
   /** The version vector after each event, oldest first. A client may have read any of them. */
   readonly read: VersionVector[];
   readonly log: Event[];
+  /** True if it writes protocol version 2. Its writes to an absent entity are then creations. */
+  readonly isSwitched: boolean;
 }
 
 interface Command {
@@ -199,11 +201,12 @@ interface Command {
 /**
  * Runs the steps in regions that decide commands and apply events with the code of the service.
  *
+ * @param switched the number of regions that write protocol version 2
  * @returns all events in the order of their creation, which is one of many causal orders. Rejected commands,
  *   and retries in a region that has an attempt already, create none.
  */
-export function playHistory(type: EntityType, steps: readonly HistoryStep[]): readonly Event[] {
-  const regions = actors.map(newRegion);
+export function playHistory(type: EntityType, steps: readonly HistoryStep[], switched = 0): readonly Event[] {
+  const regions = actors.map((actor, at) => newRegion(actor, at < switched));
   const commands: Command[] = [];
   const events: Event[] = [];
   for (const step of steps) {
@@ -242,9 +245,9 @@ function reorder(
   });
 }
 
-function newRegion(actor: Actor): Region {
+function newRegion(actor: Actor, isSwitched: boolean): Region {
   const region = { actor, seq: 0, clock: hybridClockStart, wallMillis: 1, state: emptyEntity };
-  return { ...region, read: [emptyVector], log: [] };
+  return { ...region, read: [emptyVector], log: [], isSwitched };
 }
 
 function newCommand(step: NewCommand & { readonly idOf?: number }, commands: Command[]): Command {
@@ -294,9 +297,9 @@ function createEvent(
       kind,
       operations,
       hasObserved: read !== undefined,
-      ifMatch: 'observed' in basis ? undefined : [context],
+      ifMatch: region.isSwitched && !state.exists ? 'absent' : 'observed' in basis ? undefined : [context],
     },
-    basis,
+    { ...basis, mayWrite: () => region.isSwitched },
   );
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
