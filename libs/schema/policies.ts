@@ -490,7 +490,9 @@ type TextUpdate = {
 };
 
 /**
- * A text field that several users can edit at the same time. It keeps all their insertions (yjs).
+ * A text field that several users can edit at the same time. It keeps all their insertions (yjs). If you save
+ * a whole text, only the words that differ are written. Equal creations in several regions count once.
+ * Unequal ones all stay, with a conflict.
  *
  * @example
  * ```ts

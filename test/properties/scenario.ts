@@ -43,6 +43,10 @@ export interface WriteOptions {
   readonly observed?: 'nothing' | 'all' | VersionVector;
   /** The mutation id. A second write with the same id is a retry of the command in another region. */
   readonly as?: string;
+  /** The protocol version that the region writes. Default: 1. */
+  readonly protocol?: number;
+  /** The command requires that the entity does not exist. */
+  readonly creates?: boolean;
 }
 
 /**
@@ -199,7 +203,7 @@ export class Scenario {
     at: RegionName,
     kind: 'update' | 'delete',
     operations: readonly Operation[],
-    { observed, as = `command-${(this.mutations += 1)}` }: WriteOptions,
+    { observed, protocol = 1, creates, as = `command-${(this.mutations += 1)}` }: WriteOptions,
   ): this {
     const region = this.region(at);
     this.wallMillis += 1;
@@ -219,13 +223,12 @@ export class Scenario {
       hasObserved: observed !== undefined,
       // The positions of a splice refer to the text that the region has.
       ...(JSON.stringify(operations).includes('"op":"splice"') && { ifMatch: [context] }),
+      ...(creates && { ifMatch: 'absent' as const }),
     };
-    const decided: AcceptedChanges | RejectedCommand = decideChange(
-      this.entityType,
-      region.state,
-      command,
-      stamp,
-    );
+    const decided: AcceptedChanges | RejectedCommand = decideChange(this.entityType, region.state, command, {
+      ...stamp,
+      mayWrite: (version) => version <= protocol,
+    });
     this.rejection = decided.kind === 'rejected' ? decided : undefined;
     if (decided.kind === 'rejected') return this;
     region.clock = clock;

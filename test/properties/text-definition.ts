@@ -24,6 +24,8 @@ interface Action {
   /** The position in the event. */
   readonly index: number;
   readonly update?: TextUpdate;
+  /** The other properties of the change, as JSON. */
+  readonly marks?: string;
 }
 
 type Edit = Required<Action>;
@@ -36,8 +38,9 @@ type Id = `${number}:${number}`;
  *
  * - an edit deletes it, or a removal had seen an edit that carried it;
  * - an edit carried it that had missed a delete, under delete-wins;
- * - a splice inserted it, and a later attempt of the command edited the text, or a removal had seen any
- *   attempt;
+ * - a splice inserted it, and a removal had seen any attempt of the command;
+ * - a splice inserted it, and a later attempt has the same digests, or has deleted all that its attempt has;
+ * - a splice inserted it in an attempt that is no creation, and another attempt is one;
  * - a splice inserted it, and an edit deletes the same character of another attempt that it was shown.
  *
  * @param log of an entity with one field
@@ -61,12 +64,27 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
   );
 
   function deletedByAttempts(splice: Edit): readonly Id[] {
-    const ofCommand = counting
+    const all = counting
       .filter(({ event }) => isSameCommand(event, splice.event))
       .filter(({ event }) => event.mutation.digest === splice.event.mutation.digest)
       .sort((a, b) => compareTimes(a.event.time, b.event.time));
     const inserted = listOf(splice.update.itemIds);
-    if (ofCommand.at(-1)?.event !== splice.event || ofCommand.some(isRemoved)) return inserted;
+    const editsOf = ({ event }: Edit): readonly Edit[] => all.filter((edit) => edit.event === event);
+    const marksOf = (edit: Edit): string =>
+      editsOf(edit)
+        .map(({ marks }) => marks.slice(1, -1))
+        .join('');
+    const idsOf = (edit: Edit, kind: 'deleted' | 'itemIds'): readonly Id[] =>
+      editsOf(edit).flatMap(({ update }) => listOf(update[kind]));
+    const creating = all.filter((edit) => marksOf(edit).includes('isCreation'));
+    const ofCommand = creating.length > 0 ? creating : all;
+    const hides = (later: Edit): boolean =>
+      compareTimes(later.event.time, splice.event.time) > 0 &&
+      (marksOf(later) === marksOf(splice) ||
+        idsOf(splice, 'deleted').every((id) =>
+          [...idsOf(later, 'deleted'), ...idsOf(splice, 'itemIds')].includes(id),
+        ));
+    if (!ofCommand.includes(splice) || ofCommand.some(hides) || ofCommand.some(isRemoved)) return inserted;
     const shownAt = (version: VersionVector): Event | undefined =>
       ofCommand.findLast(({ event }) => includes(version, event.dot))?.event;
     const wasShown = (attempt: Edit, { event }: Edit): boolean =>
@@ -75,6 +93,7 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
       ofCommand.filter(({ event }) => event === edit.event).indexOf(edit);
     return ofCommand
       .filter((attempt) => positionOf(attempt) === positionOf(splice) && textOf(attempt) === textOf(splice))
+      .filter((attempt) => marksOf(attempt) === marksOf(splice))
       .flatMap((attempt) => {
         const ids = listOf(attempt.update.itemIds);
         const gone = edits
@@ -103,8 +122,9 @@ function actionsOf(event: Event, rule: DeleteRule, key: string | undefined): rea
     const { at, remove, then = change } = change as JsonObject;
     if ((at ?? remove) !== key) return [];
     if (remove !== undefined) return [{ event, index }];
-    const bytes = decodeBase64((then as JsonObject).update as string) as Uint8Array;
-    return [{ event, index, update: readTextUpdate(bytes) as TextUpdate }];
+    const { update, ...marks } = then as JsonObject;
+    const bytes = decodeBase64(update as string) as Uint8Array;
+    return [{ event, index, update: readTextUpdate(bytes) as TextUpdate, marks: JSON.stringify(marks) }];
   });
 }
 

@@ -136,6 +136,7 @@ export function decideChange(
     isDryRun: command.isDryRun === true,
     isRestoring: command.isRestoring === true,
     isCreation: command.ifMatch === 'absent',
+    winningDeletes: type.onDelete === 'delete-wins' ? state.deleteCount : 0,
     mayWrite: stamp.mayWrite,
     matchesVersion: typeof command.ifMatch === 'object',
   };
@@ -152,6 +153,7 @@ export function decideChange(
   if (isUnchangedAfterDelete) return { kind: 'accepted', changes, hasEffect: false };
   let hasEffect = operations.length === 0 && !exists;
   let steps = 0;
+  let optionalStepsLeft = stepsMax;
   for (const [index, { field, operation, at, isAsSent, isClearing, wholeValue }] of operations.entries()) {
     const { name, fieldKey, policy } = field;
     const isInternal = policy.internalOperations?.has(operation.op) === true;
@@ -168,6 +170,7 @@ export function decideChange(
       unreadEvents: unread && { ...unread, fieldState },
       wasRead: isClearing ? undefined : wasRead,
       wholeValue,
+      optionalStepsLeft,
     });
     if (decided.kind === 'rejected') {
       const detail = `Field '${name}': ${decided.detail}`;
@@ -183,6 +186,7 @@ export function decideChange(
       return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
     }
     steps += decided.steps ?? 0;
+    optionalStepsLeft -= decided.optionalSteps ?? 0;
     if (index > 0 && steps > stepsMax && !isInternal) {
       const detail = `Field '${name}': the operations take too much work together. Send at most ${index} of them in one change.`;
       return { kind: 'rejected', code: 'too_large', path: `/operations/${at}`, detail };

@@ -132,6 +132,38 @@ describe('a whole value that one request writes in two partitioned regions', () 
   });
 });
 
+describe('two users who change separate places of a value, and each save the whole', () => {
+  /** The four places of each value are there or not. */
+  const subsets = Array.from({ length: 16 }, (_, bits) => bits);
+  const among = (bits: number, names: string): string[] => [...names].filter((_, at) => bits & (1 << at));
+  const setOf = (bits: number): Json => among(bits, 'abcd');
+  const mapOf = (bits: number, value: Json): Json =>
+    Object.fromEntries(among(bits, 'abcd').map((key) => [key, value]));
+  /** Each user has one place under each key. */
+  const nested =
+    (inner: (bits: number) => Json) =>
+    (bits: number): Json => ({ k: inner(bits & 0b0101), l: inner(bits & 0b1010) });
+
+  it.each<[string, AnyPolicy, (bits: number) => Json]>([
+    ['an add-wins set', addWinsSet(), setOf],
+    ['a remove-wins set', removeWinsSet(), setOf],
+    ['a map of registers', addWinsMap(lastWriterWins()), (bits) => mapOf(bits, 1)],
+    ['a map of counters', addWinsMap(counter()), (bits) => mapOf(bits, 2)],
+    ['a map of texts', addWinsMap(text()), (bits) => mapOf(bits, 'tea')],
+    ['a map of sets', addWinsMap(addWinsSet()), nested(setOf)],
+    ['a map of maps', addWinsMap(addWinsMap(lastWriterWins())), nested((bits) => mapOf(bits, 1))],
+    ['a map of maps of sets', addWinsMap(addWinsMap(addWinsSet())), (bits) => ({ m: nested(setOf)(bits) })],
+  ])('keep both changes in %s', (_, policy, valueOf) => {
+    for (const common of subsets)
+      for (const changed of subsets) {
+        const regions = replace(scenario(policy), 'ap', valueOf(common)).heal();
+        replace(regions, 'us', valueOf(common ^ (changed & 0b0011)));
+        replace(regions, 'eu', valueOf(common ^ (changed & 0b1100)));
+        regions.heal().thenAt('ap', valueOf(common ^ changed));
+      }
+  });
+});
+
 describe('two whole values that two partitioned regions write in opposite orders', () => {
   /** Each letter is the next write of us or eu. */
   const schedules = ['uuee', 'ueue', 'ueeu', 'euue', 'eueu', 'eeuu'];

@@ -63,7 +63,7 @@ export function addWinsMap<Inner, InnerChange>(
 ): MergePolicy<AddWinsMap<Inner>, MapChange<InnerChange>> {
   type State = AddWinsMap<Inner>;
   const entries = entryPolicy(inner);
-  const { carriedByRemoval, conflictsAt, mergeSiblings, reset, siblings } = inner;
+  const { carriedByRemoval, conflictsAt, fullness, mergeSiblings, reset, siblings } = inner;
   const withEntry = (state: State, key: string, entry: Entry<Inner>): State =>
     state.with(key, entries.isEmpty(entry) ? undefined : entry);
   const mapEntries = (state: State, change: (entry: Entry<Inner>, key: string) => Entry<Inner>): State =>
@@ -109,6 +109,10 @@ export function addWinsMap<Inner, InnerChange>(
       reset: (state: State) => mapEntries(state, (entry) => ({ marks: [], inner: reset(entry.inner) })),
     }),
     showsWrite: ({ chunks }) => chunks.some((chunk) => chunk.some(({ value }) => entries.isPresent(value))),
+    ...(fullness && {
+      fullness: (state: State) =>
+        [...state].reduce((most, [, entry]) => Math.max(most, fullness(entry.inner)), 0),
+    }),
     scopeOf(change) {
       if (change.kind === 'remove') return { path: [change.key], removes: 'seen' };
       const { path, removes } = inner.scopeOf(change.then);

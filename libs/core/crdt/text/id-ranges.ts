@@ -43,6 +43,14 @@ export function unionOfIds(a: IdRanges, b: IdRanges): IdRanges {
   return union;
 }
 
+/** Whether `all` has each id of `some`. */
+export function coversIds(all: IdRanges, some: IdRanges): boolean {
+  return [...some].every(([client, ranges]) => {
+    const own = all.get(client) ?? [];
+    return String(coalesced([...own, ...ranges])) === String(own);
+  });
+}
+
 /** Fast path: usually one range is added that continues the last one, because users type forwards. */
 function unionOfRanges(a: readonly ClockRange[], b: readonly ClockRange[]): readonly ClockRange[] {
   const last = a.at(-1);

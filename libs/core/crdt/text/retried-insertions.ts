@@ -5,9 +5,18 @@ import { getOrPut } from '../../encoding/collections.js';
 import type { Json } from '../../encoding/json.js';
 import type { Attempt, EventStamp } from '../policy.js';
 import { decodeDot, encodeDot, storedArray, storedNumber } from '../state-codec.js';
-import { coalesced, idsFrom, type ClockRange, type IdRange, type IdRanges } from './id-ranges.js';
+import {
+  coalesced,
+  coversIds,
+  idsFrom,
+  noIds,
+  unionOfIds,
+  type ClockRange,
+  type IdRange,
+  type IdRanges,
+} from './id-ranges.js';
 import type { TextContent } from './text-content.js';
-import { charactersOf, type TextUpdate } from './text-update.js';
+import { charactersOf, type TextChange, type TextUpdate } from './text-update.js';
 
 /*
  * The problem: a client sends the splice "insert abc" to us, and retries it in eu. Each region gives the
@@ -19,11 +28,15 @@ import { charactersOf, type TextUpdate } from './text-update.js';
  *
  *     us inserts abc, and a user deletes b;  eu later inserts abc   ─►  ac, with the ids of eu
  *
+ * Attempts can differ, for example if they are computed from different reads. A deletion cannot be undone, so
+ * the insertion of an earlier attempt may be the only copy of what it has replaced. It then stays (`hides`):
+ *
+ *     us replaces "a b c" with "x b y";  eu later replaces only a and c   ─►  the insertions of both
+ *
  * Invariants of a `RetriedInsertion`:
  * - `attempts` has at least two dots, and each run belongs to one of them.
  * - All `runs` were inserted with the same characters, so an offset means the same character in each.
- * - The offsets in `deleted` are deleted in every run. The runs of all but the last attempt are deleted
- *   completely.
+ * - The offsets in `deleted` are deleted in every run. All runs but the last are deleted completely.
  */
 
 /** The characters inserted by a single splice of a retried command. */
@@ -57,24 +70,35 @@ interface UpdatedInsertions {
 export function linkInsertions(
   before: readonly RetriedInsertion[],
   content: TextContent,
-  attempts: readonly Attempt<TextUpdate>[],
+  attempts: readonly Attempt<TextChange>[],
 ): UpdatedInsertions {
   assert(attempts.length > 1, 'only a command with several attempts is linked');
   const dots = attempts.map(({ event }) => event.dot);
+  // The ids of a creation can belong to other commands too, so they are never hidden. An attempt with the ids
+  // of its region gives way to them, even if it is later.
+  const creating = attempts.filter(({ changes }) => changes.some(({ isCreation }) => isCreation));
+  const ranked = creating.length > 0 ? creating : attempts;
+  const shown = ranked.filter((one, at) => !ranked.slice(at + 1).some((later) => hides(later, one)));
+  const hasRun = (some: typeof attempts, { dot }: InsertedRun): boolean =>
+    some.some(({ event }) => sameDot(event.dot, dot));
   const isOfCommand = ({ attempts: known }: RetriedInsertion): boolean =>
     known.some((attempt) => dots.some((dot) => sameDot(dot, attempt)));
   const earlier = before.filter(isOfCommand);
   const deletedOf = (run: InsertedRun): readonly ClockRange[] =>
     earlier.find(({ runs }) => runs.some((known) => compareRuns(known, run) === 0))?.deleted ??
     offsetsIn(run, content.deletedIdsOf(run.client));
-  const linked = equalRuns(attempts).map((runs) => ({
-    attempts: dots,
-    runs,
-    deleted: coalesced(runs.flatMap(deletedOf)),
-  }));
-  const deleted = linked.flatMap(({ runs, deleted: offsets }) =>
-    runs.flatMap((run) => (sameDot(run.dot, dots.at(-1) as Dot) ? idsAt(run, offsets) : run)),
-  );
+  const groups = equalRuns(attempts);
+  const linked = groups
+    .filter((runs) => ranked.length > 1 && hasRun(ranked, runs[0] as InsertedRun))
+    .map((runs) => ({
+      attempts: ranked.map(({ event }) => event.dot),
+      runs,
+      deleted: coalesced(runs.flatMap(deletedOf)),
+    }));
+  const deleted = [
+    ...groups.flat().filter((run) => !hasRun(shown, run)),
+    ...linked.flatMap(({ runs, deleted: offsets }) => runs.flatMap((run) => idsAt(run, offsets))),
+  ];
   const retried = [...before.filter((insertion) => !isOfCommand(insertion)), ...linked];
   return {
     retried: retried.sort((a, b) => compareRuns(a.runs[0] as InsertedRun, b.runs[0] as InsertedRun)),
@@ -82,17 +106,41 @@ export function linkInsertions(
   };
 }
 
-/** The runs that splices have inserted, grouped by their position in the command and their characters. */
-function equalRuns(attempts: readonly Attempt<TextUpdate>[]): readonly (readonly InsertedRun[])[] {
+/**
+ * Whether an attempt replaces the insertions of an earlier one: if it has deleted all that the earlier one
+ * has. Equal digests count too, because the deleted characters can be those of two attempts of another
+ * command. Attempts of protocol version 1 have no digests, so they always replace each other.
+ */
+function hides(later: Attempt<TextChange>, earlier: Attempt<TextChange>): boolean {
+  if (digestsOf(later) === digestsOf(earlier)) return true;
+  const idsOf = ({ changes }: Attempt<TextChange>, kind: 'deleted' | 'itemIds'): IdRanges =>
+    changes.reduce((all, { update }) => unionOfIds(all, update[kind]), noIds);
+  return coversIds(unionOfIds(idsOf(later, 'deleted'), idsOf(earlier, 'itemIds')), idsOf(earlier, 'deleted'));
+}
+
+function digestsOf({ changes }: Attempt<TextChange>): string {
+  return changes
+    .map(({ digest = '', isCreation }) => (isCreation ? `created ${digest}` : digest))
+    .join(' ')
+    .trim();
+}
+
+/**
+ * The runs that splices have inserted, grouped by their position in the command and their characters. The
+ * attempts of a group have equal digests, so the text shows at most one of its runs.
+ */
+function equalRuns(attempts: readonly Attempt<TextChange>[]): readonly (readonly InsertedRun[])[] {
   const groups = new Map<string, InsertedRun[]>();
   const attemptsById = new Map<string, Set<Dot>>();
   const idOf = ({ client, clocks }: IdRange): string => `${client} ${clocks[0]}`;
-  for (const { event, changes } of attempts) {
-    for (const [index, update] of changes.entries()) {
+  const kinds = attempts.map(digestsOf);
+  for (const [at, { event, changes }] of attempts.entries()) {
+    const kind = kinds.indexOf(kinds[at] as string);
+    for (const [index, { update, isCreation }] of changes.entries()) {
       const run = insertedRun(update);
-      if (!run) continue;
+      if (!run || isCreation) continue;
       const characters = update.items.map((item) => charactersOf(update, item)).join('');
-      getOrPut(groups, `${index} ${characters}`, () => []).push({ ...run, dot: event.dot });
+      getOrPut(groups, `${kind} ${index} ${characters}`, () => []).push({ ...run, dot: event.dot });
       getOrPut(attemptsById, idOf(run), () => new Set()).add(event.dot);
     }
   }

@@ -28,6 +28,22 @@ export function itemsMaxAfterDeletion(items: number): number {
   return Math.max(itemsMax, items < 4 * itemsMax ? items + 64 : items);
 }
 
+/** The most characters that a splice may delete, and the most that it may insert, to be compared. */
+export const comparedLengthMax = 150_000;
+/** The steps of a comparison, for each old and each new character. */
+export const comparisonStepsPerCharacter = 100;
+
+/**
+ * Most places that one splice changes separately. Each adds up to three items. The last 20% of the items are
+ * left to single replacements, so that saves with many places do not fill the text.
+ */
+export function placesMaxAt(items: number): number {
+  return Math.min(1_000, Math.floor((0.8 * itemsMax - items) / 3));
+}
+
+/** A creation with ids from its content adds a client, and competes with earlier ones for the start. */
+export const clientsMaxAtCreation = 100;
+
 /** The cost of each kind of work, in steps. A step is the visit of one item. */
 export const stepsPer = {
   transaction: 500,
@@ -42,6 +58,10 @@ export const stepsPer = {
   copiedCharacter: 1 / 32,
   /** A split moves the later items in the list of their client. */
   movedItem: 1 / 32,
+  /** A line or word is read for a comparison. To compare two of them takes one step. */
+  token: 40,
+  /** A place that a comparison has found is written. */
+  place: 1_000,
 } as const;
 
 /**

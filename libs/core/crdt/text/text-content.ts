@@ -9,6 +9,7 @@ import {
 } from 'yjs';
 import { isWithinPair } from '../../policies/text.js';
 import { stepsMax } from '../policy.js';
+import type { Place } from './changed-places.js';
 import { idsFrom, type IdRanges } from './id-ranges.js';
 import {
   clientsMax,
@@ -30,7 +31,7 @@ import {
 } from './text-document.js';
 import { findMismatches, mergeEdit, reordered } from './text-forks.js';
 import { integrate, newItemsOf, type Integrated } from './text-integration.js';
-import { emptyUpdate, readTextUpdate, type TextEdit, type TextUpdate } from './text-update.js';
+import { emptyUpdate, readTextUpdate, type ItemId, type TextEdit, type TextUpdate } from './text-update.js';
 
 /*
  * The problem: the states of entities are immutable, because a command can be rejected and a batch can be
@@ -233,42 +234,44 @@ function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a === b || (a.length === b.length && a.every((byte, at) => byte === b[at]));
 }
 
-export interface Splice {
-  /** The yjs client id of the inserted characters. */
-  readonly client: number;
-  /** The start of the splice, in UTF-16 code units like `remove`. */
-  readonly index: number;
-  readonly remove: number;
-  readonly insert: string;
+/** @returns `beyond` if a splice reaches past the end of the text, `within` if it splits a surrogate pair */
+export function checkSplice(content: TextContent, { index, remove }: Place): 'beyond' | 'within' | undefined {
+  if (index + remove > content.length) return 'beyond';
+  const root = rootOf(content.orderedDocument);
+  return isWithinCharacter(root, index) || isWithinCharacter(root, index + remove) ? 'within' : undefined;
 }
 
 /**
- * Turns a splice into a yjs update.
+ * Turns the places of a checked splice into one yjs update. Its characters have consecutive ids, as
+ * `retried-insertions.ts` needs.
  *
- * @returns `beyond` if it reaches past the end of the text, `within` if it would split a surrogate pair,
- *   `long` if the update is too large
+ * @param client the yjs client id of the inserted characters
+ * @returns `long` if the update is too large
  */
-export function spliceToUpdate(
+export function placesToUpdate(
   content: TextContent,
-  splice: Splice,
-): (Integrated & { readonly update: TextUpdate }) | Excess | 'beyond' | 'within' | 'long' {
-  const { client, index, remove, insert } = splice;
-  if (index + remove > content.length) return 'beyond';
+  client: number,
+  places: readonly Place[],
+): (Integrated & { readonly update: TextUpdate }) | Excess | 'long' {
+  const delta: object[] = [];
+  let [end, removed, inserted] = [0, 0, 0];
+  for (const { index, remove, insert } of places) {
+    // yjs throws on an empty deletion at the end of the text.
+    delta.push({ retain: index - end }, ...(remove > 0 ? [{ delete: remove }] : []), { insert });
+    end = index + remove;
+    removed += remove;
+    inserted += insert.length;
+  }
   const document = content.orderedDocument;
-  const root = rootOf(document);
-  if (isWithinCharacter(root, index) || isWithinCharacter(root, index + remove)) return 'within';
-  if (insert !== '' && remove === 0 && content.itemCount >= itemsMax) return 'items';
-  const textBefore = remove > 0 && remove === insert.length ? content.text : undefined;
+  if (inserted > 0 && removed === 0 && content.itemCount >= itemsMax) return 'items';
+  const textBefore = removed > 0 && removed === inserted ? content.text : undefined;
   let bytes: Uint8Array = emptyUpdate;
   const keep = (made: Uint8Array): void => {
     bytes = made;
   };
   document.clientID = client;
   document.on('update', keep);
-  document.transact(() => {
-    root.delete(index, remove);
-    root.insert(index, insert);
-  });
+  rootOf(document).applyDelta(delta);
   document.off('update', keep);
   document.clientID = noClient;
   const update = readTextUpdate(bytes);
@@ -283,9 +286,17 @@ export function spliceToUpdate(
     content,
     update,
     { steps: 0, isMisplaced: false, mayCompete },
-    { inserts: insert !== '', textBefore },
+    { inserts: inserted > 0, textBefore },
   );
   return typeof result === 'string' ? result : { ...result, update };
+}
+
+/** The id of the last character that is not deleted. */
+export function lastIdOf({ orderedDocument }: TextContent): ItemId | undefined {
+  let last: ItemId | undefined;
+  for (let item = rootOf(orderedDocument)._start; item !== null; item = item.right)
+    if (!item.deleted) last = item.lastId;
+  return last;
 }
 
 /** True if an index lies within a surrogate pair. An edit there makes yjs replace both halves by U+FFFD. */

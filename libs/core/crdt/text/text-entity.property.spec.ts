@@ -19,8 +19,14 @@ const splice = fc.record({
   insert: fc.constantFrom('', 'ab', 'cde', 'f😀'),
 });
 /** Each attempt inserts what the text of its region is missing. */
-const whole = fc.record({ op: fc.constant('set'), value: fc.constantFrom('', 'ab', 'abcde', 'cdeab') });
+const whole = fc.record({
+  op: fc.constant('set'),
+  value: fc.constantFrom('', 'ab', 'abcde', 'cdeab', 'ab f cde', 'cde f ab'),
+});
 const edit: fc.Arbitrary<Operation> = fc.oneof({ arbitrary: splice, weight: 3 }, whole);
+
+/** The regions that write protocol version 2: none, some or all. */
+const switched = fc.constantFrom(0, 2, 4);
 
 const keys = ['k', 'l'];
 const key = fc.constantFrom('k', 'k', 'k', 'l');
@@ -57,12 +63,13 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     'INV-4: retried splices, whole values and removals of %s give the value of the definition in any order',
     (_, policy, operation, places) => {
       const type = entityTypeOf({ it: policy }, onDelete);
-      const met = { retriedInsertions: 0, threeAttempts: 0, retriedDeletes: 0, erasures: 0 };
+      const met = { retriedInsertions: 0, threeAttempts: 0, retriedDeletes: 0, erasures: 0, creations: 0 };
       assertWithCoverage(
-        fc.property(histories(operation), fc.nat(), (steps, seed) => {
-          const events = playHistory(type, steps);
+        fc.property(histories(operation), fc.nat(), switched, (steps, seed, count) => {
+          const events = playHistory(type, steps, count);
           const replica = expectDefinedTexts(type, events, seed, places);
           if (storedBytes(replica).includes('"retried"')) met.retriedInsertions += 1;
+          if (storedBytes(replica).includes('"creations"')) met.creations += 1;
           if (hasAttempts(events, 'update', 3)) met.threeAttempts += 1;
           if (hasAttempts(events, 'delete', 2)) met.retriedDeletes += 1;
           if (replica.state.erased) met.erasures += 1;

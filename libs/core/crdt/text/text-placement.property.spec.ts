@@ -18,7 +18,8 @@ import { decideChange } from '../../entity/decide-change.js';
 import { entityValue } from '../../entity/declared-fields.js';
 import type { Event } from '../../events/event.js';
 import { text } from '../policies.js';
-import type { TextChange, TextState } from './text-state.js';
+import type { TextState } from './text-state.js';
+import type { TextChange } from './text-update.js';
 
 const runs = propertyRuns(1_000);
 

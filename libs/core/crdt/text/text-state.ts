@@ -28,8 +28,16 @@ import {
   type RetriedInsertion,
 } from './retried-insertions.js';
 import { emptyContent, TextContent } from './text-content.js';
+import {
+  creationsAfterWrite,
+  decodeTextCreation,
+  encodeTextCreation,
+  unseenCreations,
+  withCreation,
+  type TextCreation,
+} from './text-creations.js';
 import { quotedText } from './text-document.js';
-import { deletionOf, readTextUpdate, type TextUpdate } from './text-update.js';
+import { deletionOf, readTextUpdate, type TextChange } from './text-update.js';
 
 /*
  * yjs merges the edits of a text, but knows nothing of deleted entities, removed map keys or retried
@@ -37,12 +45,6 @@ import { deletionOf, readTextUpdate, type TextUpdate } from './text-update.js';
  * document, and never a new document: a concurrent edit can still arrive, and refers to the old characters as
  * its neighbours.
  */
-
-export interface TextChange {
-  readonly update: TextUpdate;
-  /** The encoded update, if it is known. */
-  readonly base64?: string;
-}
 
 export interface TextState {
   /**
@@ -60,6 +62,8 @@ export interface TextState {
   readonly removed: VersionVector;
   /** The insertions of retried splices. Usually there are none. */
   readonly retried: readonly RetriedInsertion[];
+  /** The creations with ids from their content that no removal had seen. */
+  readonly creations: readonly TextCreation[];
 }
 
 export const emptyText: TextState = {
@@ -68,19 +72,24 @@ export const emptyText: TextState = {
   edits: emptyVector,
   removed: emptyVector,
   retried: [],
+  creations: [],
 };
 
 export function evolveText(
   state: TextState,
-  { change: { update }, event, isLost }: StampedChange<TextChange>,
+  { change: { update, digest = 0, isCreation }, event, isLost }: StampedChange<TextChange>,
 ): TextState {
   const content = state.content.updated(update);
   const ids = unionOfIds(state.ids, update.itemIds);
   if (isLost) return { ...state, ids, content: withDeleted(content, update.itemIds) };
   const edits = withDot(state.edits, event.dot);
-  if (state.retried.length === 0 || update.deleted.size === 0) return { ...state, content, ids, edits };
+  const creations = isCreation
+    ? withCreation(state.creations, event, digest)
+    : creationsAfterWrite(state.creations, event);
+  const next = { ...state, content, ids, edits, creations };
+  if (state.retried.length === 0 || update.deleted.size === 0) return next;
   const { retried, deleted } = followDeletions(state.retried, update.deleted, event);
-  return { ...state, content: withDeleted(content, deleted), ids, edits, retried };
+  return { ...next, content: withDeleted(content, deleted), retried };
 }
 
 /**
@@ -89,9 +98,7 @@ export function evolveText(
  */
 export function linkText(state: TextState, attempts: readonly Attempt<TextChange>[]): TextState {
   const digest = attempts.find(({ isAdded }) => isAdded)?.event.mutation.digest;
-  const equalAttempts = attempts
-    .filter(({ event }) => event.mutation.digest === digest)
-    .map((attempt) => ({ ...attempt, changes: attempt.changes.map(({ update }) => update) }));
+  const equalAttempts = attempts.filter(({ event }) => event.mutation.digest === digest);
   if (equalAttempts.length < 2) return state;
   const { retried, deleted } = linkInsertions(state.retried, state.content, equalAttempts);
   return withoutRemovedAttempts({ ...state, content: withDeleted(state.content, deleted), retried });
@@ -113,8 +120,9 @@ export function removeFromText(state: TextState, { event, carried }: Stamp): Tex
   const edits = new Map([...state.edits].filter(([actor, seq]) => !hasSeen(event, { actor, seq })));
   const bytes = typeof carried === 'string' ? decodeBase64(carried) : undefined;
   const update = bytes && readTextUpdate(bytes);
-  if (update?.items.length !== 0) return { ...state, edits };
-  const left = withoutRemovedAttempts({ ...state, edits, removed: union(state.removed, event.context) });
+  const unseen = { ...state, edits, creations: unseenCreations(state.creations, event) };
+  if (update?.items.length !== 0) return unseen;
+  const left = withoutRemovedAttempts({ ...unseen, removed: union(state.removed, event.context) });
   return evolveText(left, { change: { update }, event });
 }
 
@@ -133,12 +141,13 @@ export function hasUnreadChange({ edits, ids }: TextState, unread: UnreadEvents)
   return unread.hasDelete && ids.size > 0;
 }
 
-export function encodeText({ content, ids, edits, removed, retried }: TextState): JsonObject {
+export function encodeText({ content, ids, edits, removed, retried, creations }: TextState): JsonObject {
   const { items, pending, text } = content.stored;
   const { itemCount: count, isForked } = content;
   // Sorted keys make `canonicalText` faster.
   return {
     content: { count, items, ...(pending !== undefined && { pending }), text },
+    ...(creations.length > 0 && { creations: creations.map(encodeTextCreation) }),
     edits: encodeVector(edits),
     ids: encodeIds(ids),
     ...(isForked && { isForked }),
@@ -164,7 +173,15 @@ export function textJson(state: TextState, form: JsonForm): string {
 }
 
 export function decodeText(json: Json): TextState {
-  const { content, ids = null, edits, removed = {}, retried = [], isForked } = storedObject(json);
+  const {
+    content,
+    ids = null,
+    edits,
+    removed = {},
+    retried = [],
+    creations = [],
+    isForked,
+  } = storedObject(json);
   const { count, items, pending, text } = storedObject(content);
   const stored = {
     items: storedString(items),
@@ -177,5 +194,6 @@ export function decodeText(json: Json): TextState {
     edits: decodeStoredVector(edits),
     removed: decodeStoredVector(removed),
     retried: storedArray(retried).map(decodeInsertion),
+    creations: storedArray(creations).map(decodeTextCreation),
   };
 }

@@ -51,6 +51,20 @@ export interface TextUpdate {
   readonly deleted: IdRanges;
 }
 
+/** What an event does to a text. */
+export interface TextChange {
+  readonly update: TextUpdate;
+  /** The encoded update, if it is known. */
+  readonly base64?: string;
+  /**
+   * A hash of the characters that a splice has replaced and inserted. Absent for the update of a Yjs client,
+   * and before protocol version 2.
+   */
+  readonly digest?: number;
+  /** True if the ids come from the characters, so that other commands can have the same ones. */
+  readonly isCreation?: true;
+}
+
 /** An update, or a part of one, that is applied to a document. */
 export type TextEdit = Pick<TextUpdate, 'bytes' | 'items' | 'deleted'>;
 
@@ -102,6 +116,22 @@ export function deletionOf(ids: IdRanges): Uint8Array | undefined {
     }
   }
   return Uint8Array.from(bytes);
+}
+
+/** An update with the first characters of a client. They follow `origin`, and have no right origin. */
+export function insertionOf(client: number, origin: ItemId | undefined, characters: string): Uint8Array {
+  const encoded = new TextEncoder().encode(characters);
+  // One client with one item, which begins at clock 0.
+  const head = [1, 1];
+  writeCount(head, client);
+  head.push(0, origin ? content.string | hasOrigin : content.string);
+  const parent = origin ? [origin.client, origin.clock] : [1, rootBytes.length, ...rootBytes];
+  for (const count of [...parent, encoded.length]) writeCount(head, count);
+  // The last byte stays 0, for an empty delete set.
+  const bytes = new Uint8Array(head.length + encoded.length + 1);
+  bytes.set(head);
+  bytes.set(encoded, head.length);
+  return bytes;
 }
 
 /** An update without items and deletions. */
@@ -282,7 +312,8 @@ function isSecond(first: number, second: number): boolean {
   return second >= 0x80 && second <= 0xbf;
 }
 
-/** Node and browsers have it. The types of ECMAScript do not. */
+/** Node and browsers have these. The types of ECMAScript do not. */
+declare const TextEncoder: new () => { encode(text: string): Uint8Array };
 declare const TextDecoder: new (label: string, options: object) => { decode(bytes: Uint8Array): string };
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 

@@ -1,9 +1,16 @@
-import type { Actor } from '../../clocks/dot.js';
+import { sameDot, type Actor } from '../../clocks/dot.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
-import type { Json, JsonObject } from '../../encoding/json.js';
+import { isObject, type Json, type JsonObject } from '../../encoding/json.js';
 import { isWellFormed } from '../../encoding/text-limits.js';
 import { updateBytesMax } from '../../policies/text.js';
-import type { Decision, DecisionStamp, MergePolicy, Operation, Rejection } from '../policy.js';
+import {
+  stepsMax,
+  type Decision,
+  type DecisionStamp,
+  type MergePolicy,
+  type Operation,
+  type Rejection,
+} from '../policy.js';
 import {
   hasExactly,
   invalidValue,
@@ -12,8 +19,18 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-import { clientsMax, itemsMax, updateEntriesMax } from './text-bounds.js';
-import { checkUpdate, spliceToUpdate, type Excess, type Misfit, type Splice } from './text-content.js';
+import { changedPlaces, type ChangedPlaces, type Place } from './changed-places.js';
+import { clientsMax, clientsMaxAtCreation, itemsMax, placesMaxAt, updateEntriesMax } from './text-bounds.js';
+import {
+  checkSplice,
+  checkUpdate,
+  lastIdOf,
+  placesToUpdate,
+  type Excess,
+  type Misfit,
+  type TextContent,
+} from './text-content.js';
+import { conflictsOfTextCreations } from './text-creations.js';
 import {
   decodeText,
   deletionOfText,
@@ -25,10 +42,9 @@ import {
   removeFromText,
   resetText,
   textJson,
-  type TextChange,
   type TextState,
 } from './text-state.js';
-import { readTextUpdate, textRoot } from './text-update.js';
+import { insertionOf, readTextUpdate, textRoot, type TextChange } from './text-update.js';
 
 /**
  * A plain text for concurrent editing: a yjs document with the root `getText('text')`.
@@ -39,8 +55,10 @@ import { readTextUpdate, textRoot } from './text-update.js';
  * a failover. Clients with a yjs document send `update` (version 1, base64). The event always carries the
  * update, so all regions apply the same items.
  *
+ * A splice changes only the words that differ (`changed-places.ts`).
+ *
  * A field has one document for ever. So two regions that write the first characters at the same time keep
- * both, one after the other.
+ * both, one after the other. Equal creations are the exception (`text-creations.ts`).
  *
  * A delete of the entity deletes the items it had seen. The document itself remains, because concurrent
  * insertions refer to the deleted items.
@@ -83,9 +101,11 @@ export function text(): MergePolicy<TextState, TextChange> {
     carriedByRemoval: deletionOfText,
     reset: resetText,
     showsWrite: ({ content }) => content.length > 0,
+    fullness: ({ content, ids }) => Math.max(content.itemCount / itemsMax, ids.size / clientsMax),
     scopeOf: () => ({ path: [], removes: 'nothing' }),
     onlyRemoves: ({ update: { items, deleted } }) => items.length === 0 && deleted.size > 0,
     isNoop: ({ content }, { change }) => content.checksFor(change.update).isNoop === true,
+    conflictsAt: ({ creations }) => conflictsOfTextCreations(creations),
 
     value: ({ content }) => content.text,
     encode: encodeText,
@@ -98,15 +118,22 @@ export function text(): MergePolicy<TextState, TextChange> {
 const regionClientMin = 2 ** 32;
 
 /**
- * The yjs client id for the splices of an actor: a 53-bit hash (cyrb53, public domain), so that two actors
- * practically never share one. It depends only on the actor, so every process that owns the shard continues
- * the same clock.
+ * The yjs client id for the splices of an actor. It depends only on the actor, so every process that owns the
+ * shard continues the same clock.
  */
 export function regionClientOf(actor: Actor): number {
+  return hashOf(actor);
+}
+
+/**
+ * A 53-bit hash (cyrb53, public domain) within the client ids of regions. Two strings practically never share
+ * one.
+ */
+function hashOf(characters: string): number {
   let high = 0xdeadbeef;
   let low = 0x41c6ce57;
-  for (let at = 0; at < actor.length; at += 1) {
-    const unit = actor.charCodeAt(at);
+  for (let at = 0; at < characters.length; at += 1) {
+    const unit = characters.charCodeAt(at);
     high = Math.imul(high ^ unit, 0x9e3779b1);
     low = Math.imul(low ^ unit, 0x5f356495);
   }
@@ -120,12 +147,9 @@ function isRegionClient(client: number): boolean {
   return client >= regionClientMin;
 }
 
-function decideSplice(
-  state: TextState,
-  operation: Operation,
-  { dot, unreadEvents, hasObserved, matchesVersion, isCreation }: DecisionStamp,
-): Decision<TextChange> {
-  const splice = readSplice(operation, dot.actor);
+function decideSplice(state: TextState, operation: Operation, stamp: DecisionStamp): Decision<TextChange> {
+  const { dot, unreadEvents, hasObserved, matchesVersion, isCreation } = stamp;
+  const splice = readSplice(operation);
   if ('code' in splice) return splice;
   if (splice.remove > 0 && !hasObserved && !matchesVersion && !isCreation) {
     const detail =
@@ -137,17 +161,71 @@ function decideSplice(
       'The text has changed since the observed version. Read it again, and compute the splice from that.';
     return { kind: 'rejected', code: 'precondition_failed', detail, path: '/index' };
   }
-  const result = spliceToUpdate(state.content, splice);
-  if (result === 'beyond') return outOfRange('/index', 'The splice extends beyond the end of the text.');
-  if (result === 'within')
-    return invalidValue('/index', 'The splice starts or ends within a surrogate pair.');
+  const { content } = state;
+  const fault = checkSplice(content, splice);
+  if (fault === 'beyond') return outOfRange('/index', 'The splice extends beyond the end of the text.');
+  if (fault === 'within') return invalidValue('/index', 'The splice starts or ends within a surrogate pair.');
+  const isVersion2 = stamp.mayWrite?.(2) === true;
+  const creation = isVersion2 && isCreation ? decideCreation(state, splice, stamp) : undefined;
+  if (creation) return creation;
+  const compared = isVersion2 ? compareSplice(content, splice, stamp) : undefined;
+  const result = placesToUpdate(content, regionClientOf(dot.actor), compared?.places ?? [splice]);
   if (result === 'long') return invalidValue('/insert', `An update is at most ${updateBytesMax} bytes.`);
   if (typeof result === 'string') return tooLarge(splice.insert === '' ? '/delete' : '/insert', result);
   const { update, steps } = result;
-  return { kind: 'accepted', change: { update }, steps };
+  if (!compared) return { kind: 'accepted', change: { update }, steps };
+  return {
+    kind: 'accepted',
+    change: { update, digest: compared.digest },
+    steps,
+    optionalSteps: compared.steps,
+  };
 }
 
-function readSplice(operation: Operation, actor: Actor): Splice | Rejection {
+/** The places that a splice changes, and the `digest` of its change. */
+function compareSplice(
+  content: TextContent,
+  splice: Place,
+  { wholeValue, optionalStepsLeft = stepsMax }: DecisionStamp,
+): ChangedPlaces & { readonly digest: number } {
+  const isComputed = wholeValue !== undefined;
+  // A keystroke needs no comparison, and must not pay for reading the text.
+  if (!isComputed && (splice.remove === 0 || splice.insert === ''))
+    return { places: [splice], steps: 0, digest: hashOf(`${splice.remove} ${splice.insert}`) };
+  const { text: before, itemCount } = content;
+  const options = { isComputed, placesMax: placesMaxAt(itemCount), stepsMax: optionalStepsLeft };
+  const { places, steps } = changedPlaces(before, splice, options);
+  const edits = places.flatMap(({ index, remove, insert }) => [before.slice(index, index + remove), insert]);
+  return { places, steps, digest: hashOf(edits.join('\0')) };
+}
+
+/**
+ * Gives a created text ids that follow from its characters. A long text has several splices, and each
+ * continues the previous one. The items refer to no earlier item, because regions can have different ones.
+ *
+ * @returns `undefined` if the splice needs the ids of its region
+ */
+function decideCreation(
+  { content, ids, creations }: TextState,
+  { index, insert }: Place,
+  { dot, winningDeletes = 0 }: DecisionStamp,
+): Decision<TextChange> | undefined {
+  if (insert === '' || index < content.length || ids.size >= clientsMaxAtCreation) return undefined;
+  const origin = lastIdOf(content);
+  const begun = origin && creations.find((one) => sameDot(one.dot, dot));
+  if (origin && (!begun || origin.client === regionClientOf(dot.actor))) return undefined;
+  const digest = hashOf(`${begun?.digest ?? 0} ${insert}`);
+  // A creation that loses against a delete must not share its ids with one that has seen the delete.
+  let client = hashOf(`${winningDeletes} ${origin?.client ?? 0} ${origin?.clock ?? 0} ${digest}`);
+  // The same text was created and deleted before.
+  while (ids.has(client)) client = hashOf(String(client));
+  const update = readTextUpdate(insertionOf(client, origin, insert));
+  const result = update && checkUpdate(content, update, () => false);
+  if (!update || typeof result !== 'object') return undefined;
+  return { kind: 'accepted', change: { update, digest, isCreation: true }, steps: result.steps };
+}
+
+function readSplice(operation: Operation): Place | Rejection {
   const wrong = wrongArguments(operation, ['index', 'delete', 'insert']);
   if (wrong) return wrong;
   const index = readInteger(operation.index);
@@ -159,7 +237,7 @@ function readSplice(operation: Operation, actor: Actor): Splice | Rejection {
     return invalidValue('/delete', 'Expected a non-negative integer.');
   if (typeof insert !== 'string') return invalidValue('/insert', 'Expected a string.');
   if (!isWellFormed(insert)) return invalidValue('/insert', 'The string has U+0000 or a lone surrogate.');
-  return { client: regionClientOf(actor), index, remove, insert };
+  return { index, remove, insert };
 }
 
 function decideUpdate(state: TextState, operation: Operation): Decision<TextChange> {
@@ -181,9 +259,11 @@ function decideUpdate(state: TextState, operation: Operation): Decision<TextChan
   return { kind: 'accepted', change: { update, base64 }, steps };
 }
 
+const howToContinue = 'copy the text to an entity with a new id. A delete of the entity frees nothing';
+
 const excessDetails: Readonly<Record<Excess, string>> = {
-  items: `A text has at most ${itemsMax} runs of characters, deleted ones included. Delete in fewer places at a time, or continue in another entity.`,
-  clients: `A text has edits of at most ${clientsMax} yjs client ids. Continue in another entity.`,
+  items: `A text has at most ${itemsMax} runs of characters, deleted ones included. Delete in fewer places at a time, or ${howToContinue}.`,
+  clients: `A text has edits of at most ${clientsMax} yjs client ids. To continue, ${howToContinue}.`,
   competing:
     'Too many insertions compete for the same places of the text. Insert elsewhere, or continue in another entity.',
   steps: 'The update takes too much work. Send its edits in several requests.',
@@ -215,14 +295,16 @@ function rejectionOf(result: Misfit): Rejection {
   }
 }
 
-function writtenChange({ update, base64 = encodeBase64(update.bytes) }: TextChange): JsonObject {
-  return { update: base64 };
+function writtenChange({ update, base64 = encodeBase64(update.bytes), ...marks }: TextChange): JsonObject {
+  return { ...marks, update: base64 };
 }
 
 function readChange(json: Json): TextChange | undefined {
-  if (!hasExactly(json, ['update'])) return undefined;
-  const { update: base64 } = json;
+  if (!isObject(json)) return undefined;
+  const { update: base64, ...marks } = json;
+  const names = marks.isCreation === true ? ['digest', 'isCreation'] : ['digest'];
+  if (!hasExactly(marks, Number.isSafeInteger(marks.digest) ? names : [])) return undefined;
   const bytes = typeof base64 === 'string' ? decodeBase64(base64) : undefined;
   const update = bytes && readTextUpdate(bytes);
-  return typeof base64 === 'string' && update !== undefined ? { update, base64 } : undefined;
+  return typeof base64 === 'string' && update !== undefined ? { ...marks, update, base64 } : undefined;
 }

@@ -1,0 +1,173 @@
+import library from '@jest/diff-sequences';
+import { getOrPut } from '../../encoding/collections.js';
+import { isWithinPair } from '../../policies/text.js';
+import { comparedLengthMax, comparisonStepsPerCharacter, stepsPer } from './text-bounds.js';
+
+/*
+ * The problem: a saved text is one splice, from its first changed character to its last. That splice also
+ * replaces the unchanged words between them, so a concurrent edit of those words loses its place.
+ *
+ * The idea: compare the old and the new characters by lines, and then the changed lines by words (Myers, "An
+ * O(ND) Difference Algorithm and Its Variations", 1986):
+ *
+ *     We        meet on Monday, and Ada brings teh cake.
+ *     All of us meet on Monday, and Ada brings the cake.     ─►  two places
+ *
+ * Whitespace is never a token. Otherwise a few equal spaces could outweigh an unchanged word.
+ *
+ * All attempts of a command must find the same places, or the text can show the insertions of both
+ * (`retried-insertions.ts`). So nothing here depends on time or on the Unicode tables of Node, and the tests
+ * have fixed examples that an update of the library must not change.
+ */
+
+/** The library has only the types of its CommonJS build. */
+const diffSequences = library as unknown as typeof library.default;
+
+/** Replaces `remove` UTF-16 code units at an index of the old text. */
+export interface Place {
+  readonly index: number;
+  readonly remove: number;
+  readonly insert: string;
+}
+
+export interface ComparisonOptions {
+  /**
+   * True if the splice was computed from a whole text. Its ends are then arbitrary, so its lines are compared
+   * whole. Any other splice changes nothing outside of its range.
+   */
+  readonly isComputed: boolean;
+  readonly placesMax: number;
+  readonly stepsMax: number;
+}
+
+export interface ChangedPlaces {
+  /** In ascending order. */
+  readonly places: readonly Place[];
+  readonly steps: number;
+}
+
+/** The most characters that are added at each end of a splice to complete its lines. */
+const contextMax = 1_000;
+const linePattern = /[^ \t\r\n][^\r\n]*/g;
+/** A word of a script with spaces, or one other character. */
+const wordPattern = /[\w\u00c0-\u0dff\u10a0-\u135f\u1e00-\u1fff\uac00-\ud7af]+|[^ \t\r\n]/gu;
+
+/** The places that a splice really changes. Beyond a bound, that is the splice itself. */
+export function changedPlaces(text: string, splice: Place, options: ComparisonOptions): ChangedPlaces {
+  const { isComputed, placesMax, stepsMax } = options;
+  if (placesMax < 1 || Math.max(splice.remove, splice.insert.length) > comparedLengthMax)
+    return { places: [splice], steps: 0 };
+  const whole = isComputed ? widened(text, splice) : splice;
+  const length = whole.remove + whole.insert.length;
+  const comparison = new Comparison(text, Math.min(stepsMax, comparisonStepsPerCharacter * length));
+  const places = comparison
+    .split(whole, linePattern)
+    ?.flatMap((lines) => comparison.split(lines, wordPattern) ?? lines);
+  if (!places || places.length > placesMax) return { places: [splice], steps: comparison.steps };
+  return { places, steps: comparison.steps + places.length * stepsPer.place };
+}
+
+function widened(text: string, { index, remove, insert }: Place): Place {
+  let [start, end] = [index, index + remove];
+  while (start > 0 && index - start < contextMax && text[start - 1] !== '\n') start -= 1;
+  while (end < text.length && end - index - remove < contextMax && text[end] !== '\n') end += 1;
+  if (isWithinPair(text, start)) start -= 1;
+  if (isWithinPair(text, end)) end += 1;
+  return {
+    index: start,
+    remove: end - start,
+    insert: text.slice(start, index) + insert + text.slice(index + remove, end),
+  };
+}
+
+/** A line or a word. Equal ones have the same code. */
+interface Token {
+  readonly code: number;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** The library can only be stopped by an exception. */
+const outOfSteps = new Error('the comparison has no steps left');
+
+class Comparison {
+  steps = 0;
+
+  constructor(
+    private readonly text: string,
+    private readonly stepsMax: number,
+  ) {}
+
+  /** The parts of a place between its unchanged tokens; `undefined` if the steps do not suffice. */
+  split(place: Place, pattern: RegExp): readonly Place[] | undefined {
+    if (place.remove === 0 || place.insert === '') return [place];
+    if (this.steps > this.stepsMax) return undefined;
+    const [from, to] = [this.text.slice(place.index, place.index + place.remove), place.insert];
+    const places: Place[] = [];
+    let [start, newStart] = [0, 0];
+    const addGap = (end: number, newEnd: number): void => {
+      const [removed, insert] = [from.slice(start, end), to.slice(newStart, newEnd)];
+      if (removed !== insert) places.push(trimmed(place.index + start, removed, insert));
+    };
+    try {
+      const [a, b] = this.sharedTokens(from, to, pattern);
+      const isEqual = (i: number, j: number): boolean => {
+        this.count(1);
+        return (a[i] as Token).code === (b[j] as Token).code;
+      };
+      diffSequences(a.length, b.length, isEqual, (count, i, j) => {
+        for (let at = 0; at < count; at += 1) {
+          const [old, kept] = [a[i + at] as Token, b[j + at] as Token];
+          addGap(old.start, kept.start);
+          [start, newStart] = [old.end, kept.end];
+        }
+      });
+    } catch (error) {
+      if (error === outOfSteps) return undefined;
+      throw error;
+    }
+    addGap(from.length, to.length);
+    return places;
+  }
+
+  /**
+   * The tokens of two strings, without those that only one has. Myers takes quadratic time in the number of
+   * differences, and most of them are such tokens.
+   */
+  private sharedTokens(from: string, to: string, pattern: RegExp): readonly [Token[], Token[]] {
+    const codes = new Map<string, number>();
+    const tokensOf = (text: string, codeOf: (token: string) => number | undefined): Token[] => {
+      const tokens: Token[] = [];
+      for (const { 0: token, index: start } of text.matchAll(pattern)) {
+        this.count(stepsPer.token);
+        const code = codeOf(token);
+        if (code !== undefined) tokens.push({ code, start, end: start + token.length });
+      }
+      return tokens;
+    };
+    const a = tokensOf(from, (token) => getOrPut(codes, token, () => codes.size));
+    const b = tokensOf(to, (token) => codes.get(token));
+    const shared = new Set(b.map(({ code }) => code));
+    return [a.filter(({ code }) => shared.has(code)), b];
+  }
+
+  private count(steps: number): void {
+    this.steps += steps;
+    if (this.steps > this.stepsMax) throw outOfSteps;
+  }
+}
+
+/**
+ * Leaves out the unchanged whitespace at both ends. A changed word is replaced whole, so two concurrent
+ * changes of it give two readable words. A word that only grows is kept: a form that saves while its user
+ * types would otherwise add items with each save.
+ */
+function trimmed(index: number, removed: string, insert: string): Place {
+  const isEqualSpace = (at: number, newAt: number): boolean =>
+    removed[at] === insert[newAt] && ' \t\r\n'.includes(removed[at] as string);
+  let [start, end, newEnd] = [0, removed.length, insert.length];
+  while (start < end && start < newEnd && isEqualSpace(start, start)) start += 1;
+  for (; start < end && start < newEnd && isEqualSpace(end - 1, newEnd - 1); end -= 1) newEnd -= 1;
+  if (end <= newEnd && insert.startsWith(removed.slice(0, end))) start = end;
+  return { index: index + start, remove: end - start, insert: insert.slice(start, newEnd) };
+}
