@@ -1,3 +1,5 @@
+import { nameInKey, policyOf } from '@atoll/core/crdt/field-key.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { CachedEntity } from './entity-cache.js';
@@ -13,6 +15,14 @@ export interface LargeEntity extends EntityRef {
 interface Entry extends LargeEntity {
   readonly shard: number;
   readonly lastMillis: number;
+  readonly fullest: Fullness;
+}
+
+/** The limit that an entity is nearest to. */
+interface Fullness {
+  readonly share: number;
+  /** The field of a text. Absent for the size of the entity. */
+  readonly field?: string;
 }
 
 /** The status lists at most this many entities, and this many warnings. */
@@ -20,7 +30,7 @@ const listedMax = 5;
 /** When more entities than this are tracked, the cheaper half is dropped (INV-15). */
 const entriesMax = 200;
 const idleMillisMax = 3_600_000;
-/** An entity causes a warning from this share of `entityBytesMax`. */
+/** An entity causes a warning from this share of `entityBytesMax`, or of a limit of one of its texts. */
 const warningShare = 0.8;
 
 /**
@@ -38,7 +48,7 @@ export function costliest<One extends LargeEntity>(
 /**
  * Each batch encodes the entities that it changes, so one large entity with many writes can slow a process
  * down. For the status, this class finds the entities of the owned shards that cost the most, and warns of
- * those near their size limit.
+ * those near a limit.
  */
 export class LargeEntities {
   private readonly entries = new Map<string, Entry>();
@@ -48,7 +58,7 @@ export class LargeEntities {
   /** Notes the size of an entity that a batch has used. Only large entities are tracked. */
   record(
     key: string,
-    { entity: { type, id }, shard }: Pick<CachedEntity, 'entity' | 'shard'>,
+    { entity: { type, id }, shard, state }: Pick<CachedEntity, 'entity' | 'shard' | 'state'>,
     bytes: number,
   ): void {
     const { clock, limits } = this.context;
@@ -62,11 +72,12 @@ export class LargeEntities {
         bytes,
         batchesPerMinute,
         lastMillis: clock.monotonicMillis(),
+        fullest: fullestOf(state, bytes / limits.entityBytesMax),
       });
     } else if (before) this.entries.delete(key);
     // A refresh sorts all entries. So a write causes one only if the map is full, or a warning begins or
     // ends.
-    if (this.entries.size > entriesMax || this.isNearLimit(bytes) !== this.isNearLimit(before?.bytes ?? 0))
+    if (this.entries.size > entriesMax || isNearLimit(this.entries.get(key)) !== isNearLimit(before))
       this.refresh();
   }
 
@@ -81,35 +92,27 @@ export class LargeEntities {
    * @returns the costliest entities
    */
   refresh(): readonly LargeEntity[] {
-    const { clock, limits, telemetry } = this.context;
-    const recent = [...this.entries.values()]
-      .filter(({ lastMillis }) => clock.monotonicMillis() - lastMillis < idleMillisMax)
-      .map((one) => ({
-        type: one.type,
-        id: one.id,
-        bytes: one.bytes,
-        batchesPerMinute: Math.round(this.rateOf(one)),
-      }));
-    const nearLimit = recent
-      .filter(({ bytes }) => this.isNearLimit(bytes))
-      .sort((a, b) => b.bytes - a.bytes)
+    const { clock, telemetry } = this.context;
+    const entries = [...this.entries.values()].filter(
+      ({ lastMillis }) => clock.monotonicMillis() - lastMillis < idleMillisMax,
+    );
+    const recent = entries.map((one) => ({
+      type: one.type,
+      id: one.id,
+      bytes: one.bytes,
+      batchesPerMinute: Math.round(this.rateOf(one)),
+    }));
+    const nearLimit = entries
+      .filter(isNearLimit)
+      .sort((a, b) => b.fullest.share - a.fullest.share)
       .slice(0, listedMax);
     const kept = new Set([...nearLimit, ...costliest(recent, entriesMax / 2)].map(entityKey));
     for (const key of this.entries.keys()) if (!kept.has(key)) this.entries.delete(key);
     telemetry.report(
       'entity sizes',
-      nearLimit.map((entity) => ({
-        subject: 'entities',
-        severity: 'warning',
-        problem: `${entityKey(entity)} has ${Math.floor((100 * entity.bytes) / limits.entityBytesMax)}% of the size above which it rejects additions`,
-        remedy: 'Remove some of its content, or divide it among several entities',
-      })),
+      nearLimit.map((entry) => ({ subject: 'entities', severity: 'warning', ...warningOf(entry) })),
     );
     return costliest(recent);
-  }
-
-  private isNearLimit(bytes: number): boolean {
-    return bytes >= warningShare * this.context.limits.entityBytesMax;
   }
 
   /**
@@ -119,4 +122,31 @@ export class LargeEntities {
   private rateOf({ batchesPerMinute, lastMillis }: Entry): number {
     return batchesPerMinute * Math.exp((lastMillis - this.context.clock.monotonicMillis()) / 60_000);
   }
+}
+
+function fullestOf({ fields }: EntityState, shareOfSize: number): Fullness {
+  let fullest: Fullness = { share: shareOfSize };
+  for (const [fieldKey, state] of fields) {
+    const share = policyOf(fieldKey).fullness?.(state) ?? 0;
+    if (share > fullest.share) fullest = { share, field: nameInKey(fieldKey) };
+  }
+  return fullest;
+}
+
+function isNearLimit(entry: Entry | undefined): boolean {
+  return entry !== undefined && entry.fullest.share >= warningShare;
+}
+
+function warningOf(entry: Entry): { readonly problem: string; readonly remedy: string } {
+  const { share, field } = entry.fullest;
+  const used = `${entityKey(entry)} has ${Math.floor(100 * share)}%`;
+  if (field === undefined)
+    return {
+      problem: `${used} of the size above which it rejects additions`,
+      remedy: 'Remove some of its content, or divide it among several entities',
+    };
+  return {
+    problem: `${used} of the Yjs items or clients above which the text in '${field}' rejects insertions`,
+    remedy: 'Copy the text to an entity with a new id, and continue there. Deleting characters frees nothing',
+  };
 }
