@@ -23,6 +23,7 @@ import { withChunksOf } from '../../properties/with-chunks-of.js';
 import { Browsers } from '../browsers/browsers.js';
 import { TopicConsumers } from '../checks/topic-consumers.js';
 import { checkCreations, createEverywhere } from '../services/creations.js';
+import { checkSavedTexts, saveTexts } from '../services/saved-texts.js';
 import { checkUniqueValues, raceForAddresses } from '../services/sign-ups.js';
 import { TransactionFunctions } from '../services/transaction-functions.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
@@ -240,6 +241,7 @@ async function causeTrouble({
         spanMillis: swarm.spanMillis,
       }),
     swarm.has('creations') && createEverywhere(world, random.branch('creations'), swarm.spanMillis),
+    swarm.has('texts') && saveTexts(world, random.branch('texts'), swarm.spanMillis),
     transactions?.run({ requests: 30, spanMillis: swarm.spanMillis }),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
     swarm.has('clone') && runClone(world, random.branch('clone'), untilMillis),
@@ -401,6 +403,7 @@ async function checkEnd(run: Run): Promise<void> {
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   checkCreations(world, databases[0]!);
+  checkSavedTexts(world, databases[0]!);
   world.databases.forEach(checkUniqueValues);
   run.transactions?.checkEnd(databases[0]!);
   if (!swarm.has('moves')) checks.checkLinearizable();

@@ -38,6 +38,8 @@ const featureShares = {
   tickets: 0.4,
   // Several regions create one entity.
   creations: 0.4,
+  // Users save whole texts.
+  texts: 0.3,
   // The last region starts for the first time during the run.
   lateRegion: 0.5,
   // Bounded counters of a strong type.
