@@ -63,7 +63,7 @@ export function checkCreations(world: SimWorld, database: MemoryDatabase): void 
     const name = entityKey(entity);
     const events = (database.shard(shard).histories.get(name) ?? []).map(({ bytes }) => readEvent(bytes));
     if (events.some(({ kind }) => kind === 'delete')) continue;
-    const creations = events.filter(({ changes }) => changes.length === counters.length + 1);
+    const creations = events.filter(({ changes }) => changes.some(({ fieldKey }) => fieldKey === visitsKey));
     const stated = creations.map(({ changes }) => changes[0]!.change as JsonObject);
     // Regions that first start without each other cannot agree.
     if (world.shape.isFirstStart && new Set(stated.map(({ regions }) => String(regions))).size > 1) continue;
