@@ -1,0 +1,73 @@
+/** Concurrent events with the forms that wait for the switch to protocol version 2, and what they merge to. */
+import { expect, it } from 'vitest';
+import { addWinsMap, boundedCounter, growOnlyCounter, text } from '@atoll/core/crdt/policies.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { decodeEntity, encodeEntity } from '@atoll/core/entity/entity-state.js';
+import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
+import type { Event } from '@atoll/core/events/event.js';
+import { playCounterSteps } from '../properties/bounded-counter-histories.js';
+import { playHistory, type HistoryStep } from '../properties/entity-histories.js';
+import { entityTypeOf } from '../properties/make-event.js';
+import { replayLog } from '../properties/replay-log.js';
+import { advice, Fixture } from './fixtures.js';
+
+const type = entityTypeOf({
+  units: boundedCounter({ min: 0 }),
+  views: growOnlyCounter(),
+  byDay: addWinsMap(growOnlyCounter()),
+  body: text(),
+});
+
+const save = (region: number, field: string, value: Json): HistoryStep => ({
+  kind: 'change',
+  region,
+  origin: region,
+  operations: [{ field, op: 'set', value }],
+  observedLag: undefined,
+});
+const play = (...steps: HistoryStep[]) => playHistory(type, steps, 4);
+const createUnits = (by: number, region: number) =>
+  ({ kind: 'create', region, operations: [{ op: 'increment', by }] }) as const;
+const sendToEu: HistoryStep = { kind: 'receive', from: 0, to: 1, count: 9 };
+const sentence = 'We meet on Monday in room four, and Ada brings teh cake.';
+
+const histories: Record<string, () => readonly Event[]> = {
+  'created units': () => playCounterSteps(type, [40, 40, 60].map(createUnits)).events,
+  'whole values': () =>
+    play(save(0, 'views', 100), save(1, 'views', 50), save(2, 'byDay', { mon: 5 }), save(2, 'views', 70)),
+  'created texts': () => play(save(0, 'body', 'Hello'), save(1, 'body', 'Hello'), save(2, 'body', 'Hi')),
+  'saved texts': () =>
+    play(
+      save(0, 'body', sentence),
+      sendToEu,
+      save(0, 'body', sentence.replace('We', 'All of us').replace('teh', 'the')),
+      save(1, 'body', sentence.replace('four', 'nine')),
+    ),
+  'a retried save': () =>
+    play(save(0, 'body', sentence), sendToEu, save(0, 'body', `So ${sentence.replace('teh', 'the')}`), {
+      kind: 'retry',
+      region: 1,
+      command: 1,
+    }),
+};
+
+function merge(events: readonly Event[]) {
+  const state = replayLog(type, events);
+  return { events: events.map(encodeEvent), state: encodeEntity(state), value: entityValue(type, state) };
+}
+
+const merged = new Fixture('merged-events.json', () =>
+  Object.fromEntries(Object.entries(histories).map(([name, history]) => [name, merge(history())])),
+);
+
+it('writes the recorded events', async () => {
+  expect(await merged.produce(), advice.changed).toEqual(await merged.read());
+});
+
+it.for(merged.versions)('reads the events and the states of protocol version %s', async (version) => {
+  for (const recorded of Object.values(await merged.read(version))) {
+    expect(merge(recorded.events.map((event) => decodeEvent(event)!)), advice.unreadable).toEqual(recorded);
+    expect(encodeEntity(decodeEntity(recorded.state)), advice.unreadable).toEqual(recorded.state);
+  }
+});
