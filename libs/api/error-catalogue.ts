@@ -107,7 +107,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'A precondition does not hold',
     meaning:
-      'A [condition of the write](api.md#conditional-writes) or of a merge policy does not hold. If the condition `seen` failed, `unseen` lists the affected fields. An admin operation fails with this code if the state of the deployment does not allow it.',
+      'A [condition of the write](api.md#conditional-writes) or of a merge policy does not hold, or an update would bring back an erased entity or a deleted one of a `delete-wins` type. If the condition `seen` failed, `unseen` lists the affected fields. An admin operation fails with this code if the state of the deployment does not allow it.',
     whatToDo:
       'Read the entity again, decide again, and write with the new `ETag`. For an admin operation, `detail` says what to change first.',
     properties: ['unseen'],

@@ -195,6 +195,13 @@ describe('a schema', () => {
       () => entity({ fields: { votes: undefined as never } }),
       /^fields\.votes: /,
     ],
+    [
+      'a counter with min outside of a map',
+      () => entity({ fields: { votes: counter({ min: 0 }) } }),
+      /^fields\.votes: .*only within addWinsMap.*boundedCounter/,
+    ],
+    ['a counter with another min than 0', () => counter({ min: 1 as never }), /must be 0.*boundedCounter/],
+    ['a counter with max', () => counter({ max: 9 } as never), /has no option 'max'/],
     ['fields outside of `fields`', () => entity({ votes: counter() } as never), /^entity needs \{ fields/],
     [
       'a type without `entity`',
@@ -316,7 +323,7 @@ describe('options that cannot work', () => {
   });
 
   it.each([
-    ['counter', counter, []],
+    ['counter', counter, [{}]],
     ['growOnlyCounter', growOnlyCounter, []],
     ['maxRegister', maxRegister, []],
     ['minRegister', minRegister, []],

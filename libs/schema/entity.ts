@@ -1,4 +1,5 @@
 import { historyDaysMax, historyDaysMin } from '@atoll/core/entity/entity-type.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { readPublish, type Events } from './events.js';
 import { SchemaError } from './schema-error.js';
@@ -31,7 +32,8 @@ export interface EntityOptions<
   readonly indexes?: I;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
-   * that it had seen. `delete-wins`: updates that had not seen the delete have no effect.
+   * that it had seen. `delete-wins`: updates that had not seen the delete have no effect, and a later
+   * `update` fails with `precondition_failed`; `create` brings the entity back.
    */
   readonly onDelete?: DeleteRule;
   /**
@@ -223,11 +225,19 @@ function checkHistoryDays(days: number): void {
 function checkPolicies(fields: Fields | undefined): void {
   if (fields === undefined) throw new SchemaError('invalid_options', 'entity needs { fields: { … } }');
   for (const [name, field] of Object.entries(fields)) {
-    if (hasPolicy(field)) continue;
-    throw new SchemaError(
-      'invalid_options',
-      'a field needs a merge policy, such as lastWriterWins(z.string()) or counter()',
-      `fields.${name}`,
-    );
+    if (!hasPolicy(field)) {
+      throw new SchemaError(
+        'invalid_options',
+        'a field needs a merge policy, such as lastWriterWins(z.string()) or counter()',
+        `fields.${name}`,
+      );
+    }
+    if (definitionOf(field.policy.description).isQuantity) {
+      throw new SchemaError(
+        'invalid_options',
+        'counter({ min: 0 }) has a meaning only within addWinsMap, which omits its lines below 1; for a field that never goes below 0, use boundedCounter({ min: 0 })',
+        `fields.${name}`,
+      );
+    }
   }
 }

@@ -173,6 +173,10 @@ export interface Increment {
  * effect once. If two regions set it to different numbers, the later number wins, with a conflict. For stock
  * and quotas, use `boundedCounter`.
  *
+ * @param options `{ min: 0 }` declares the quantities of a map, as in `addWinsMap(counter({ min: 0 }))`.
+ *   Reads omit a line below 1, and the next write of that line counts from 0. An existing field can adopt it.
+ * @throws SchemaError if `min` is not 0
+ *
  * @example
  * ```ts
  * import { counter, entity } from '@atoll/schema';
@@ -180,14 +184,23 @@ export interface Increment {
  * const post = entity({ fields: { likes: counter() } });
  * ```
  */
-export function counter(): FieldSchema<
+export function counter(options?: {
+  readonly min?: 0;
+}): FieldSchema<
   number,
   Increment,
   SortedKeys<number>,
   FieldWrites<{ readonly increment: number }, NewValue<number>>
 > {
-  checkArguments('counter', arguments.length, 0);
-  return { policy: core.counter() };
+  checkArguments('counter', arguments.length, 1);
+  checkOptions('counter', options, ['min']);
+  if (options?.min !== undefined && options.min !== 0) {
+    throw new SchemaError(
+      'invalid_options',
+      'the min of a counter must be 0, which declares the quantities of a map; for other bounds, use boundedCounter',
+    );
+  }
+  return { policy: core.counter(options) };
 }
 
 /**
@@ -324,7 +337,10 @@ export interface SetUpdate<Element> {
  * import { addWinsSet, entity } from '@atoll/schema';
  * import { z } from 'zod';
  *
- * const card = entity({ fields: { labels: addWinsSet(z.enum(['bug', 'urgent'])) } });
+ * const card = entity({
+ *   fields: { labels: addWinsSet(z.enum(['bug', 'urgent'])) },
+ *   onDelete: 'delete-wins',
+ * });
  * ```
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
@@ -516,14 +532,14 @@ type MapOperation<Field> =
   | { readonly op: 'remove'; readonly key: string };
 
 /**
- * A map whose entries share one policy. `addWinsMap(counter())` suits the lines of a shopping cart. A change
- * of an entry wins over a concurrent removal of its key.
+ * A map whose entries share one policy. `addWinsMap(counter({ min: 0 }))` suits the lines of a shopping cart.
+ * A change of an entry wins over a concurrent removal of its key.
  *
  * @example
  * ```ts
  * import { addWinsMap, counter, entity } from '@atoll/schema';
  *
- * const cart = entity({ fields: { lines: addWinsMap(counter()) } });
+ * const cart = entity({ fields: { lines: addWinsMap(counter({ min: 0 })) } });
  * ```
  */
 export function addWinsMap<const Field extends FieldSchema>(

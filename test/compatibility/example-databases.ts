@@ -129,7 +129,10 @@ async function leaveWorkUnfinished({ servers, us, eu, converge }: PostgresRegion
   for (const name of ['archive/open', 'seat/1']) await writeInUs(update(name, like));
   await eu.commands.handle(update('draft/revised', { field: 'rank', op: 'raise', value: 3 }), wait);
   await writeInUs({ ...update('item/large'), kind: 'erase' });
-  await writeInUs(update('item/large', { field: 'title', op: 'set', value: 'large '.repeat(2_000) }));
+  await writeInUs({
+    ...update('item/large', { field: 'title', op: 'set', value: 'large '.repeat(2_000) }),
+    ifMatch: 'absent',
+  });
   for (let count = 0; count < 12; count += 1) await writeInUs(update('item/large', like));
   // Without Kafka, the record stays in the outbox.
   servers.clusters.cluster('us').crash();

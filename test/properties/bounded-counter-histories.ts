@@ -313,6 +313,7 @@ class HistoryRun {
       kind,
       operations: operations.map((operation) => ({ ...operation, field: counterField })),
       hasObserved: false,
+      conditions: { seen: context },
       ifMatch: isCreation ? ('absent' as const) : undefined,
     };
     const decided = decideChange(this.type, region.state, command, {

@@ -298,6 +298,8 @@ function createEvent(
       operations,
       hasObserved: read !== undefined,
       ifMatch: region.isSwitched && !state.exists ? 'absent' : 'observed' in basis ? undefined : [context],
+      // A write that has seen a delete creates the entity again.
+      conditions: { seen: context },
     },
     { ...basis, mayWrite: () => region.isSwitched },
   );

@@ -221,6 +221,8 @@ export class Scenario {
       kind,
       operations: operations.map((operation) => ({ field: 'it', ...operation })),
       hasObserved: observed !== undefined,
+      // A write that has seen a delete creates the entity again.
+      conditions: { seen: context },
       // The positions of a splice refer to the text that the region has.
       ...(JSON.stringify(operations).includes('"op":"splice"') && { ifMatch: [context] }),
       ...(creates && { ifMatch: 'absent' as const }),

@@ -94,7 +94,7 @@ export function withChanges(
     const decided = decideChange(
       type,
       state,
-      { kind: 'update', operations, hasObserved: true },
+      { kind: 'update', operations, hasObserved: true, conditions: { seen: state.seen } },
       { ...stamp, cluster },
     );
     if (decided.kind === 'rejected') throw new Error(decided.detail);

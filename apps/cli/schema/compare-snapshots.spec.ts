@@ -21,6 +21,7 @@ const title = (options: object = {}): Release => field(s.lastWriterWins(z.string
 const statuses = (...names: string[]): Release => field(s.orderedStatus(names));
 const event = (data: z.ZodType): Release => cart({ events: { Paid: data } });
 const ranked = (ranks: Record<string, number>): Release => field(s.orderedStatus(ranks));
+const sums = (options?: { min: 0 }): Release => field(s.addWinsMap(s.addWinsMap(s.counter(options))));
 const merged = field(s.multiValue(undefined, { merge: () => null }));
 
 const [int, text] = [z.int(), z.string()];
@@ -162,6 +163,8 @@ describe('a change that needs --accept', () => {
     ['cart.f is now required', /read as null/, cart(), title({ required: true })],
     ['cart.f is now required', /read as null/, title({ required: true }), cart(), title({ required: true })],
     ['cart.f is no longer required', /can read null.*Give it a default/, title({ required: true }), title()],
+    ['cart.f now has min: 0', /below 1 vanish.*no debts/, sums(), sums({ min: 0 })],
+    ['cart.f no longer has min: 0', /show the stored lines/, sums({ min: 0 }), sums()],
     ['cart.f now has merge', /without basedOn are rejected.*Deploy/, field(s.multiValue()), merged],
     ['cart.f no longer has merge', /return \{ siblings \}.*Deploy/, merged, field(s.multiValue())],
     [

@@ -267,6 +267,18 @@ function compareField(was: FieldSnapshot | undefined, is: FieldSnapshot, report:
       'Reads return { siblings } after concurrent writes',
       'Deploy clients that handle siblings first',
     );
+  if (is.quantities && !was.quantities)
+    report.needsAccept(
+      ' now has min: 0',
+      'Stored lines below 1 vanish from reads, and the next write of such a line discards its value',
+      'Check that the map has quantities, and no debts',
+    );
+  if (was.quantities && !is.quantities)
+    report.needsAccept(
+      ' no longer has min: 0',
+      'Reads show the stored lines of 0 or less',
+      'Deploy clients that handle such lines first',
+    );
   return withRemovedStatuses(was, withEarlierValues(was, is, report, 'field'), report);
 }
 

@@ -3,6 +3,7 @@ import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
+import { hasQuantities } from '@atoll/core/policies/collections.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
@@ -48,6 +49,8 @@ export interface FieldSnapshot extends ValueSnapshot {
   readonly default?: Json;
   readonly required?: true;
   readonly merge?: true;
+  /** The entries of the map are `counter({ min: 0 })`. */
+  readonly quantities?: true;
   readonly references?: string;
   /** The type of the column, if it does not follow from `value`. Views use the input of a value schema. */
   readonly sqlType?: SqlType;
@@ -114,6 +117,7 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
     ...(fallback !== undefined && fallback !== null && { default: fallback }),
     ...(isRequired && { required: true }),
     ...(merged && { merge: true }),
+    ...(hasQuantities(definitionOf(policy.description)) && { quantities: true }),
     ...(statuses && { statuses: Object.fromEntries(statuses.map((name, at) => [name, ranks?.[at] ?? at])) }),
     ...(references !== undefined && { references }),
     ...stored,
@@ -128,10 +132,13 @@ export function sqlTypeIn({ sqlType, value }: FieldSnapshot): SqlType {
   return sqlType ?? sqlTypeOf(value);
 }
 
-function policyText({ name, of, concurrent, min, max }: PolicyOptions): string {
+function policyText(policy: PolicyOptions): string {
+  const { name, of, concurrent, min, max } = policy;
+  // The `min` of a quantity can change, so `quantities` has it.
+  const { isQuantity } = definitionOf(policy as unknown as Json);
   const options = [
     concurrent !== undefined && `concurrent: '${concurrent}'`,
-    min !== undefined && `min: ${min}`,
+    min !== undefined && !isQuantity && `min: ${min}`,
     typeof max === 'number' && `max: ${max}`,
   ].filter((option) => option !== false);
   const call = name.replace(/-(.)/g, (_dash, letter: string) => letter.toUpperCase());

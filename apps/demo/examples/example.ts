@@ -18,6 +18,8 @@ export interface ExampleClient {
   /** An entity id that is unique to this run, also if the data of an earlier run was kept. */
   id(name: string): string;
   write(region: string, entity: EntityRef, ...operations: FieldOperation[]): Promise<WriteResult>;
+  /** Like `write`, for an entity that does not exist. It also brings back a deleted one. */
+  create(region: string, entity: EntityRef, ...operations: FieldOperation[]): Promise<WriteResult>;
   /**
    * Returns false if the region has too little escrow for the operation.
    *

@@ -241,7 +241,7 @@ const sensor: Example = {
 
 const dns: Example = {
   name: 'DNS-like record',
-  summary: 'a delete wins over a concurrent update; a later write creates the record again',
+  summary: 'a delete wins over a concurrent update; only a creation brings the record back',
   entity: (client) => ({ type: 'dns', id: client.id('www.example.org') }),
   prepare: (client) =>
     client.write(client.regions[0], dns.entity(client), ...set({ address: '192.0.2.1', ttlSeconds: 3600 })),
@@ -249,11 +249,15 @@ const dns: Example = {
     const [us, eu, ap] = client.regions;
     await client.write(us, dns.entity(client), ...set({ address: '192.0.2.7' }));
     await client.remove(eu, dns.entity(client));
-    // After the delete, a write in the same region would create a new record.
+    // After the delete, the same region would reject an update.
     if (ap !== eu) await client.write(ap, dns.entity(client), ...set({ ttlSeconds: 60 }));
   },
   afterHeal: (client) =>
-    client.write(client.regions[0], dns.entity(client), ...set({ address: '198.51.100.4', ttlSeconds: 300 })),
+    client.create(
+      client.regions[0],
+      dns.entity(client),
+      ...set({ address: '198.51.100.4', ttlSeconds: 300 }),
+    ),
   show: (value) => showFields(value, 'address', 'ttlSeconds'),
   expect: (_client, { healed: together, afterwards: decided = {} }) => [
     {

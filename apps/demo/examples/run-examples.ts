@@ -149,6 +149,11 @@ function createExampleClient({ workload, runId, regions }: ExamplesContext): Exa
     async write(region, entity, ...operations) {
       return expectSuccess((await startClient(workload).change(region, { entity, operations })).end);
     },
+    async create(region, entity, ...operations) {
+      return expectSuccess(
+        (await startClient(workload).change(region, { entity, operations, ifNoneMatch: '*' })).end,
+      );
+    },
     async tryWrite(region, entity, operation) {
       const client = startClient(workload, { maxWaitMillis: attemptWaitMillis });
       const { end } = await client.change(region, { entity, operations: [operation] });

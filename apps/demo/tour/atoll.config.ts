@@ -23,8 +23,8 @@ export default defineAtoll({
     product: entity({ fields: { sold: counter(), name: lastWriterWins(z.string().max(200)) } }),
     cart: entity({
       fields: {
-        lines: addWinsMap(counter()),
-        returned: addWinsMap(counter()),
+        lines: addWinsMap(counter({ min: 0 })),
+        returned: addWinsMap(counter({ min: 0 })),
         coupon: lastWriterWins(z.string().max(64)),
       },
     }),

@@ -135,7 +135,7 @@ function holdsAll(read: Json, done: readonly RetailLine[], { before }: RetailRep
     if (quantity >= 0) sums.set(stockCode, (sums.get(stockCode) ?? earlier) + quantity);
   }
   const shown = (read ?? {}) as JsonObject;
-  return [...sums].every(([sku, sum]) => shown[sku] === sum);
+  return [...sums].every(([sku, sum]) => (shown[sku] ?? 0) === sum);
 }
 
 interface PlannedCommand {

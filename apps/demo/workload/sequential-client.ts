@@ -126,11 +126,15 @@ class RecordingClient implements SequentialClient {
   }
 
   change(region: string, wanted: ChangeRequest, others?: readonly string[]): Promise<RecordedWrite> {
-    const { entity, operations, observed, mutationId = newMutationId(region) } = wanted;
+    const { entity, operations, observed, ifNoneMatch, mutationId = newMutationId(region) } = wanted;
     const body = { operations, ...(observed === undefined ? {} : { observed }) };
     const parts = operations.map((operation) => partOf(entity, operation));
     const send = (client: RegionClient): Promise<WriteResult> =>
-      client.change(entity, body, { ...this.writeOptions(), mutationId });
+      client.change(entity, body, {
+        ...this.writeOptions(),
+        mutationId,
+        ...(ifNoneMatch && { ifNoneMatch }),
+      });
     return this.write(region, { parts, mutationId, send, others });
   }
 

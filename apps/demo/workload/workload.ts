@@ -47,6 +47,7 @@ export interface ChangeRequest {
   readonly observed?: string;
   /** The mutation id of the command. Default: a new id of the region that it is sent to. */
   readonly mutationId?: string;
+  readonly ifNoneMatch?: '*';
 }
 
 export interface WriteRecord {

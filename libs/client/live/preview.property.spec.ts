@@ -33,7 +33,17 @@ const leaves: readonly ValueCase[] = Object.values({
   lowest: { policy: policies.minRegister(), operation: operationOf(['lower'], { value: number }) },
 });
 
+const quantity: ValueCase = {
+  policy: policies.counter({ min: 0 }),
+  operation: fc.oneof(
+    operationOf(['increment'], { by: fc.integer({ min: -3, max: 3 }) }),
+    operationOf(['reset'], { to: fc.integer({ min: -1, max: 3 }) }),
+  ),
+};
+
 const subjects = [
+  mapOf(quantity),
+  mapOf(mapOf(quantity)),
   ...leaves,
   ...leaves.slice(0, 2).map((register) => ({ ...register, fallback: 'none' })),
   ...leaves.map(mapOf),

@@ -57,7 +57,7 @@ export interface SyncChange {
   readonly observed?: Seen;
   /**
    * The version that the browser had when the change was made. Absent: the change counts as having seen
-   * everything.
+   * everything that the service has read.
    */
   readonly version?: Seen | undefined;
   /** The version whose register values the user saw, if a pending change hid those of `version`. */

@@ -14,6 +14,7 @@ const type: EntityTypeDescription = {
     owner: { ...field('last-writer-wins'), fallback: 'none' },
     slot: field('multi-value'),
     lines: field('add-wins-map', { of: { name: 'counter' } }),
+    cups: field('add-wins-map', { of: { name: 'counter', min: 0 } }),
     best: field('max-register'),
     state: field('ordered-status', { statuses: ['open', 'paid'] }),
     body: field('text'),
@@ -119,5 +120,23 @@ it.each([true, false])('says so if only the edit comes back (kept: %s)', (kept) 
   expect(restore([edit], null, kept ? { title: 'eu' } : null)).toMatchObject({
     kind: 'update',
     left: [{ field: '*' }],
+  });
+});
+
+/** A past conflict whose lost side has these changes of `cups`. */
+function restoreCups(place: Pick<Conflict, 'field' | 'path'>, ...changes: readonly JsonObject[]) {
+  const lost = side('eu', { kept: false, changes: changes.map((change) => ({ field: 'cups', change })) });
+  const conflict = { ...place, sides: [side('us'), lost], metBy: { dot: 'us~1:0:2' } } as unknown as Conflict;
+  return restoreSide(type, conflict, lost, { value: { cups: { red: 4 } }, version: 'v' });
+}
+
+it('does not repeat the removal of a line below 1 that came before an increment', () => {
+  const restored = restoreCups({ field: '*', path: [] }, { remove: 'red' }, { at: 'red', then: { by: 1 } });
+  expect(restored).toMatchObject({ kind: 'impossible', reason: expect.stringContaining('count twice') });
+});
+
+it('restores a side that has set a quantity to 0', () => {
+  expect(restoreCups({ field: 'cups', path: ['red'] }, { at: 'red', then: { to: 0 } })).toMatchObject({
+    operations: [{ key: 'red', then: { op: 'reset', from: 4, to: 0 } }],
   });
 });

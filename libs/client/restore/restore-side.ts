@@ -164,7 +164,7 @@ function restoreCounter(
     definition.initial,
   );
   const from = valueAt(present.value, [field, ...path]) ?? 0;
-  const to = kept && metBy === null ? from : valueAt(written, path);
+  const to = kept && metBy === null ? from : (valueAt(written, path) ?? 0);
   return { field, ...atKeys(path, { op: 'reset', from, to }) };
 }
 
@@ -256,7 +256,9 @@ function planEntity(
 }
 
 function writeAgain(type: EntityTypeDescription, side: ConflictSide, mayCount: boolean): Plan {
-  const changes = side.changes.map(({ field, change }) => [field, change] as const);
+  const changes = side.changes
+    .filter((one, at) => !isRemovalBeforeWrite(type, one, side.changes[at + 1]))
+    .map(({ field, change }) => [field, change] as const);
   return planFields(type, changes, (definition, change) => {
     const operation = definition.operationOf(change);
     if (operation === undefined) throw new UnreachableValue('its policy cannot write this change again');
@@ -264,6 +266,26 @@ function writeAgain(type: EntityTypeDescription, side: ConflictSide, mayCount: b
       throw new UnreachableValue('the increment could count twice');
     return [operation];
   });
+}
+
+type SideChange = ConflictSide['changes'][number];
+
+/**
+ * A region removes a quantity below 1 before it writes the line. If a restore repeated that removal, it would
+ * take the present quantity.
+ */
+function isRemovalBeforeWrite(
+  { fields }: EntityTypeDescription,
+  { field, change }: SideChange,
+  next: SideChange | undefined,
+): boolean {
+  const definition = definitionOf(propertyOf(fields, field)?.policy);
+  const [first, second] = [change, next?.field === field ? next.change : null].map((one) => {
+    const operation = definition.operationOf(one);
+    return operation && innermost(definition, operation);
+  });
+  if (first?.operation.op !== 'remove' || !second?.definition.isQuantity) return false;
+  return sameValue([...first.keys, first.operation.key ?? null], second.keys);
 }
 
 function planFields(

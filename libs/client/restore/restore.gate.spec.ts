@@ -90,13 +90,15 @@ async function conflicting(
   const id = String((ids += 1));
   const at = (region: Region, user = 'ada'): EntityApi<typeof draft> =>
     client(region, { connectMillis: 60_000 }, tokenOf(user)).session()[type];
+  // A plain update does not bring back a deleted record.
+  const options = { restoring: type === 'record' };
   const write = (region: Region, one: Write) => {
     if (one === 'delete') return at(region).delete(id);
-    if (!('key' in one)) return at(region).change(id, one);
+    if (!('key' in one)) return at(region).change(id, one, options);
     const operations = one.operations as readonly FieldOperation[];
     return regionOf(client(region), region).change(
       { type, id },
-      { operations },
+      { operations, ...options },
       { mutationId: `${id}-${one.key}` },
     );
   };

@@ -29,7 +29,7 @@ export interface Basis {
 export interface Conditions<B = Basis> {
   /** Fails with `precondition_failed` unless the entity has the `version` of this read. */
   readonly ifUnchanged?: B;
-  /** Fails with `precondition_failed` unless the entity exists. Default: a change creates the entity. */
+  /** Fails with `precondition_failed` unless the entity exists. Default: a change creates a new entity. */
   readonly ifExists?: boolean;
   /**
    * The read that the change is based on. A newer `lastWriterWins` value that the change replaces stays as a

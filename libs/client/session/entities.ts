@@ -240,7 +240,8 @@ export interface EntityApi<E, All = unknown> {
   ): Promise<WrittenWith<E, R>>;
   /**
    * Changes these fields atomically (`docs/guides/writing.md`). Creates the entity if it does not exist,
-   * unless there is no field to write.
+   * unless there is no field to write. Fails with `precondition_failed` if the entity was erased, or if it
+   * was deleted and its type is `delete-wins`.
    */
   update<B extends Basis | undefined = undefined, const R extends ReturnedFields<E> = undefined>(
     id: string,

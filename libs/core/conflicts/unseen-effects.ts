@@ -12,9 +12,10 @@ import type { VersionVector } from '../clocks/version-vector.js';
 import { includesAttemptOf } from '../crdt/attempts.js';
 import { findPolicy, nameInKey, policyOf } from '../crdt/field-key.js';
 import { onlyRemoves } from '../crdt/policy.js';
-import { declaredName } from '../entity/declared-fields.js';
+import { declaredName, fieldOfOperation } from '../entity/declared-fields.js';
 import type { EntityState } from '../entity/entity-state.js';
 import { addsSomething, type EntityType } from '../entity/entity-type.js';
+import { findLastingDelete } from '../entity/lasting-delete.js';
 import type { Event } from '../events/event.js';
 
 /**
@@ -62,12 +63,14 @@ export function findUnseenEffects(
     const hasUnseenUpdate = state.exists && state.heads.some(({ dot }) => isUnseen(dot));
     return type.onDelete === 'update-wins' && hasUnseenUpdate ? [entityWrite] : [];
   }
-  const doesDeleteWin = type.onDelete === 'delete-wins' || returnsUnits(event);
+  const doesDeleteWin =
+    type.onDelete === 'delete-wins' || findLastingDelete(type, state) === 'erased' || returnsUnits(event);
   const hasUnseenDelete = doesDeleteWin && state.deletes.some(isUnseen);
   const overridesDelete = hasUnseenDelete && (state.exists || addsSomething(event));
   const unseen = { write: new Map<string, Effect>(), removal: new Map<string, Effect>() };
   for (const { fieldKey, change: json } of event.changes) {
-    const policy = policyOf(fieldKey);
+    // Only the declared policy knows which lines of a map reads omit.
+    const policy = fieldOfOperation(type, fieldKey)?.policy ?? policyOf(fieldKey);
     if (!policy.winnersOver || !state.fields.has(fieldKey)) continue;
     const change: unknown = policy.readChange(json);
     const winners = policy.winnersOver(state.fields.get(fieldKey), change);

@@ -46,7 +46,7 @@ export {
 const makers: Readonly<Record<string, (options: string) => AnyPolicy | undefined>> = {
   awset: () => addWinsSet(),
   bounded: makeBoundedCounter,
-  counter,
+  counter: () => counter(),
   flag: (winner) => flag({ concurrent: winner === 'enable' ? 'enable-wins' : 'disable-wins' }),
   gcounter: growOnlyCounter,
   lww: () => lastWriterWins(),

@@ -19,6 +19,7 @@ import {
 } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, isDeclared, type EntityType } from './entity-type.js';
+import { findLastingDelete } from './lasting-delete.js';
 import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
 import {
   noClusterView,
@@ -38,6 +39,7 @@ import {
   wholeValueOf,
   type ResolutionContext,
 } from '../policies/resolve-operation.js';
+import { pathOfLastingDelete, type Conditions } from '../sessions/conditions.js';
 
 /*
  * The `decide` of event sourcing. A command has operations, which say what a client wants and can be
@@ -66,6 +68,8 @@ export interface EntityCommand {
   readonly hasObserved: boolean;
   /** The precondition, which the caller has checked. */
   readonly ifMatch?: 'absent' | 'exists' | readonly VersionVector[] | undefined;
+  /** The caller checks these too. With `seen`, the client may create an entity whose deletes it has seen. */
+  readonly conditions?: Pick<Conditions, 'seen'> | undefined;
   /** The command writes stored data again. A concurrent delete may have removed required fields from it. */
   readonly isRestoring?: boolean;
   readonly isDryRun?: boolean;
@@ -121,7 +125,7 @@ export function decideChange(
   if (command.kind === 'delete') return decideDelete(command, exists);
   const plan = planOperations(type, state, command, stamp);
   if ('code' in plan) return plan;
-  const { operations } = plan;
+  const operations = [...plan.operations];
   const { dot, time, cluster = noClusterView } = stamp;
   const unread = stamp.observed && findUnread(state, stamp.observed);
   const wasRead = findReadWrites(state, command, stamp);
@@ -154,9 +158,9 @@ export function decideChange(
   let hasEffect = operations.length === 0 && !exists;
   let steps = 0;
   let optionalStepsLeft = stepsMax;
-  for (const [index, { field, operation, at, isAsSent, isClearing, wholeValue }] of operations.entries()) {
+  for (const [index, planned] of operations.entries()) {
+    const { field, at, isAsSent, isClearing, wholeValue } = planned;
     const { name, fieldKey, policy } = field;
-    const isInternal = policy.internalOperations?.has(operation.op) === true;
     if (policy.alwaysLosesToDeletes === true && !isStrong && !canRecreate(state, fieldKey, cluster)) {
       const detail =
         'The entity was deleted, and not every region has confirmed the delete yet. Retry later.';
@@ -164,6 +168,15 @@ export function decideChange(
     }
     const fieldState: unknown = state.fields.get(fieldKey) ?? policy.initial();
     const before = newStates?.get(fieldKey) ?? fieldState;
+    // The removal takes this position, and the loop reaches the planned operation again in its next turn.
+    const removal = policy.removalBefore?.(before, planned.operation);
+    if (removal) operations.splice(index, 0, { field, operation: removal, at });
+    if (removal && operations.length > operationsMax) {
+      const detail = `Field '${name}': each line below 1 takes a further operation, and a change has at most ${operationsMax}. Write it in parts.`;
+      return { kind: 'rejected', code: 'too_large', path: `/operations/${at}`, detail };
+    }
+    const operation = removal ?? planned.operation;
+    const isInternal = policy.internalOperations?.has(operation.op) === true;
     const decided = policy.decide(before, operation, {
       ...decisionStamp,
       hasObserved: command.hasObserved || isClearing === true,
@@ -199,20 +212,32 @@ export function decideChange(
     const written = { fieldKey, change: policy.writeChange(change) };
     changes.push(carried === undefined ? written : { ...written, carried });
   }
-  if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
-  return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
+  const accepted: AcceptedChanges = { kind: 'accepted', changes, hasEffect };
+  if (exists || command.isRestoring || !addsSomething({ changes })) return accepted;
+  return checkLastingDelete(type, state, command) ?? checkRequired(type, changes) ?? accepted;
+}
+
+/** Rejects a write that would bring back a deleted entity, unless its client knows of the delete. */
+function checkLastingDelete(
+  type: EntityType,
+  state: EntityState,
+  { ifMatch, conditions }: EntityCommand,
+): RejectedCommand | undefined {
+  const cause = findLastingDelete(type, state);
+  if (cause === undefined || ifMatch !== undefined || conditions?.seen !== undefined) return undefined;
+  const detail = `This ${type.name} was ${cause}, and an update does not bring it back. To bring it back, use create (If-None-Match: *), set restoring, or send the version of its tombstone as If-Match (ifUnchanged).`;
+  return { kind: 'rejected', code: 'precondition_failed', path: pathOfLastingDelete, detail };
 }
 
 /**
- * Checks the required fields of a write to an entity that does not exist. Changes that only take something
- * away do not create it. Only the deciding region checks this, so a delete that is concurrent with an update
- * can leave an entity without its required fields.
+ * Checks the required fields of a write that creates its entity. Only the deciding region checks this, so a
+ * delete that is concurrent with an update can leave an entity without its required fields.
  */
 function checkRequired(type: EntityType, changes: readonly FieldChange[]): RejectedCommand | undefined {
   const missing: string[] = [];
   for (const { name, fieldKey, isRequired } of declaredFields(type))
     if (isRequired && !changes.some((change) => change.fieldKey === fieldKey)) missing.push(name);
-  if (missing.length === 0 || !addsSomething({ changes })) return undefined;
+  if (missing.length === 0) return undefined;
   const detail = `This ${type.name} does not exist. A write that creates it must set the required fields: ${missing.join(', ')}.`;
   return { kind: 'rejected', code: 'invalid_value', path: '/operations', detail };
 }

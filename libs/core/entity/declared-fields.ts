@@ -7,6 +7,8 @@ import { fieldKeyOf, nameInKey, policyOf } from '../crdt/field-key.js';
 import type { ReadContext } from '../crdt/policy.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { FieldKey, Place } from '../events/event.js';
+import { withoutOmittedLines } from '../policies/collections.js';
+import { definitionOf } from '../policies/definition-of.js';
 import type { EntityState } from './entity-state.js';
 import type { EntityType, Field } from './entity-type.js';
 
@@ -157,9 +159,17 @@ export function valueByName(type: EntityType, byKey: JsonObject, context: ReadCo
   return Object.fromEntries(
     declaredFields(type).map(({ name, fieldKey, policy, fallback = null }) => [
       name,
-      byKey[fieldKey] ?? shownValue(policy, policy.initial(), reader) ?? fallback,
+      valueOfKey(byKey, { fieldKey, policy }) ?? shownValue(policy, policy.initial(), reader) ?? fallback,
     ]),
   );
+}
+
+/** What reads show for a field in a value by keys, which is the same under every release. */
+export function valueOfKey(
+  byKey: JsonObject,
+  { fieldKey, policy }: Pick<DeclaredField, 'fieldKey' | 'policy'>,
+): Json {
+  return withoutOmittedLines(definitionOf(policy.description), byKey[fieldKey] ?? null);
 }
 
 function readerOf({ consistency }: EntityType, context: ReadContext | undefined): ReadContext | undefined {

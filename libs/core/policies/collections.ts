@@ -120,6 +120,33 @@ function flagDetails(): PolicyDetails {
   };
 }
 
+/** Whether a map omits an entry with this value: a quantity below 1. */
+export function isOmittedLine({ isQuantity }: PolicyPreview, value: Json): boolean {
+  return isQuantity === true && Number.isInteger(value) && (value as number) < 1;
+}
+
+/** True for a map of quantities, and for the maps around one. */
+export function hasQuantities({ entry }: PolicyPreview): boolean {
+  return entry !== undefined && (entry.isQuantity ?? hasQuantities(entry));
+}
+
+/** The value that reads show for a stored value, which has all lines of its maps. */
+export function withoutOmittedLines(policy: PolicyPreview, stored: Json): Json {
+  const { entry } = policy;
+  if (!entry || !hasQuantities(policy) || !isObject(stored)) return stored;
+  return Object.fromEntries(
+    shownLines(entry, stored).map(([key, value]) => [key, withoutOmittedLines(entry, value)]),
+  );
+}
+
+function shownLines(entry: PolicyPreview, map: JsonObject): readonly [string, Json][] {
+  return Object.entries(map).filter(([, value]) => !isOmittedLine(entry, value));
+}
+
+function withoutKey(map: JsonObject, key: Json | undefined): JsonObject {
+  return Object.fromEntries(Object.entries(map).filter(([other]) => other !== key));
+}
+
 function mapPreview(entry: PolicyPreview): PolicyPreview {
   const onlyRemoves = ({ then }: JsonObject): boolean =>
     isObject(then) && operationIn(entry, then)?.onlyRemoves?.(then) === true;
@@ -135,13 +162,13 @@ function mapPreview(entry: PolicyPreview): PolicyPreview {
           const before = propertyOf(present, key);
           const after = operationIn(entry, then)?.preview(before ?? entry.initial, then);
           if (after === undefined) return undefined;
+          if (isOmittedLine(entry, after)) return withoutKey(present, key);
           return before === undefined && onlyRemoves(operation) ? present : { ...present, [key]: after };
         },
         onlyRemoves,
       },
       remove: {
-        preview: (present: JsonObject, { key }) =>
-          Object.fromEntries(Object.entries(present).filter(([other]) => other !== key)),
+        preview: (present: JsonObject, { key }) => withoutKey(present, key),
         onlyRemoves: () => true,
       },
     },
@@ -157,8 +184,10 @@ function mapDetails(entry: PolicyDefinition): PolicyDetails {
     column: 'jsonb',
     index: {},
     addsUp: entry.addsUp,
-    difference(from: JsonObject, to, stepsOfEntry) {
-      if (!isObject(to)) throw expected('a JSON object', to);
+    difference(present: JsonObject, wanted, stepsOfEntry) {
+      if (!isObject(wanted)) throw expected('a JSON object', wanted);
+      const from = Object.fromEntries(shownLines(entry, present));
+      const to = Object.fromEntries(shownLines(entry, wanted));
       const removed = Object.keys(from).filter((key) => !Object.hasOwn(to, key));
       return [
         ...removed.map((key) => step({ op: 'remove', key })),

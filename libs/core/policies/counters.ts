@@ -22,9 +22,13 @@ export const counterPreviews: Record<keyof typeof counters, DefinePreview> = {
   'bounded-counter': boundedCounterPreview,
 };
 
-function counterPreview(): PolicyPreview {
+function counterPreview({ min }: JsonObject): PolicyPreview {
   const preview = incrementsPreview();
-  return { ...preview, operations: { ...preview.operations, reset: { preview: (_present, { to }) => to } } };
+  return {
+    ...preview,
+    ...(min === 0 && { isQuantity: true }),
+    operations: { ...preview.operations, reset: { preview: (_present, { to }) => to } },
+  };
 }
 
 function incrementsPreview(): PolicyPreview {
@@ -63,10 +67,11 @@ function growOnlyCounterDetails(): PolicyDetails {
   };
 }
 
-function counterDetails(): PolicyDetails {
+function counterDetails({ min }: JsonObject): PolicyDetails {
   return {
     ...growOnlyCounterDetails(),
     writesInitial: true,
+    sample: () => (min === 0 ? 1 : 0),
     difference(from, to) {
       checkExact(from);
       return [step({ op: 'reset', from, to: wholeNumber(to) })];

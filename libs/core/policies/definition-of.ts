@@ -24,8 +24,8 @@ export function definitionOf(description: Json | undefined): PolicyDefinition {
   let definition = cached.get(description);
   if (definition === undefined) {
     const define = propertyOf<Define>(builtIn, String(description.name));
-    const { kind, initial, operations } = previewOf(description);
-    definition = { kind, initial, operations, ...(define ?? unknown)(description, definitionOf) };
+    const { entry: _entry, ...preview } = previewOf(description);
+    definition = { ...preview, ...(define ?? unknown)(description, definitionOf) };
     cached.set(description, definition);
   }
   return definition;

@@ -13,6 +13,8 @@ export interface PolicyPreview {
   readonly initial: Json;
   /** The policy of the entries, if this is a map. */
   readonly entry?: PolicyPreview;
+  /** True for `counter({ min: 0 })`. Its map omits the lines below 1. */
+  readonly isQuantity?: true;
   /** The operations by `op`. An operation that is absent has no preview. */
   readonly operations: Readonly<Record<string, PolicyOperation>>;
 }

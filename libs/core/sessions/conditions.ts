@@ -62,6 +62,9 @@ export function isKnownBy({ version, own = [] }: NonNullable<Conditions['known']
 /** The path in the error `precondition_failed` if the entity has to exist, and does not. */
 export const pathOfExistence = '/ifMatch';
 
+/** The path in the error `precondition_failed` if an update would bring back a deleted or erased entity. */
+export const pathOfLastingDelete = '/ifNoneMatch';
+
 /** The path in the error `precondition_failed` if this condition does not hold. */
 export function pathOfCondition(name: keyof Conditions): string {
   return `/conditions/${name}`;

@@ -282,7 +282,7 @@ function describeAttempts({ attempts }: EntityState, stateLength: number): strin
   if (attempts.size * anyDot.length < stateLength / 10) return '';
   return (
     `. It stores ${attempts.size} attempts of writes that ran in several regions with the same idempotency key, and no delete frees them. ` +
-    'Send such writes to one region. Then continue under a new id, or save the value, run atoll erase (which also removes the history), and write the value again'
+    'Send such writes to one region. Then continue under a new id, or save the value, run atoll erase (which also removes the history), and create the entity again with that value'
   );
 }
 

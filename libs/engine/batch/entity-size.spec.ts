@@ -58,7 +58,7 @@ it('names commands that ran in several regions as the cause of a full entity, wh
 
   await submit('us', { kind: 'erase', note: 'full' });
   await world.converged();
-  for (const region of regions) await submit(region, increment);
+  for (const region of regions) await submit(region, { ...increment, isRestoring: true });
   await world.converged();
   const { value } = await world.run(world.region('eu').reader.read(entity, { maxWaitMillis: 5_000 }));
   expect(value).toEqual({ count: 2, title: null });

@@ -194,7 +194,7 @@ describe('the bookkeeping of a bounded counter', () => {
     await world.clock.advance(1_000);
     const heal = isolate('eu');
     await send('eu', { kind: 'erase' });
-    const { seen } = await change('eu', rename);
+    const { seen } = await change('eu', rename, { ifMatch: 'absent' });
     await world.run(world.region('us').escrowAdmin.drain('ap', true));
     heal();
     await world.converged();

@@ -225,7 +225,7 @@ it('needs no earlier attempt that is erased', async () => {
   world.links.isolate('us', ['eu']);
   for (const region of pair) await submit(world, region, retried);
   await like(world, 'us', 'a', { kind: 'erase', operations: [] });
-  await like(world, 'us');
+  await like(world, 'us', 'a', { ifMatch: 'absent' });
   alterFirst(world);
   world.links.healAll();
   await world.converged();

@@ -21,7 +21,7 @@ it.each([0, 250])('delivers the changes of an entity in causal order, behind %i 
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], shards: 1 });
   const written = [await like(world, 'us')];
   for (let done = 0; done < others; done += 1) await like(world, 'eu', 'other');
-  for (const [region, command] of [['eu', erasure], ['us'], ['eu'], ['us']] as const) {
+  for (const [region, command] of [['eu', erasure], ['us', { ifMatch: 'absent' }], ['eu'], ['us']] as const) {
     await world.converged();
     written.push(await like(world, region, 'a', command));
   }
@@ -34,7 +34,7 @@ it('delivers the later value again after an erasure that comes again', async () 
   await like(world, 'eu');
   await like(world, 'eu', 'a', erasure);
   await world.converged();
-  const { dot } = await like(world, 'us');
+  const { dot } = await like(world, 'us', 'a', { ifMatch: 'absent' });
   // A pending event of another entity keeps the position of its stream back.
   const position = world.region('us').sessions.signPosition(new Map([[0, new Map([[dot.actor, dot.seq]])]]));
   const delivered = await catchUp(world, position);

@@ -324,7 +324,7 @@ describe('an erasure', () => {
 
   it('leaves the name to a retry that has seen it', async () => {
     await start();
-    const retried = { ...liked, mutationId: world.newMutationId('us') };
+    const retried = { ...liked, isRestoring: true, mutationId: world.newMutationId('us') };
     kafkaOf('us').crash();
     world.links.isolate('us', ['eu', 'ap']);
     await like(world, 'us', 'a', retried);

@@ -267,7 +267,10 @@ describe('posts', () => {
     const [us, eu] = [writerIn(world, 'us'), writerIn(world, 'eu')];
     for (const id of ['plain', 'siblings', 'revived', 'erased']) await us(id, [raise]);
     await us('erased', [], 'erase');
-    await us('erased', [raise]);
+    const creation = { kind: 'update', operations: [raise], ifMatch: 'absent' } as const;
+    await world.run(
+      world.region('us').commands.handle({ entity: { type: 'post', id: 'erased' }, ...creation }, wait),
+    );
     await us('plain', [
       ...add(0, 2),
       { field: 'fields', op: 'set', value: { a: 1, fields: {}, seen: {} } },

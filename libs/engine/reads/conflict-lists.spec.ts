@@ -75,10 +75,14 @@ async function apart(writes: () => Promise<unknown>): Promise<void> {
 }
 
 /** eu writes first, so us wins. */
-function bothWrite(operationsOf = (region: string) => [set('title', region)], entity = doc): Promise<void> {
+function bothWrite(
+  operationsOf = (region: string) => [set('title', region)],
+  entity = doc,
+  more: Partial<Command> = {},
+): Promise<void> {
   return apart(async () => {
     for (const region of ['eu', 'us']) {
-      await write(region, operationsOf(region), { entity });
+      await write(region, operationsOf(region), { entity, ...more });
       await world.clock.advance(5);
     }
   });
@@ -353,7 +357,7 @@ describe('a past conflict', () => {
     await start();
     const { dot } = await write('eu', [set('title', 'secret')]);
     await write('eu', [], { kind: 'erase' });
-    await write('eu', [set('title', 'new')]);
+    await write('eu', [set('title', 'new')], { ifMatch: 'absent' });
     await forgeMet([dot]);
     expect((await pageIn('ap', { state: 'past' })).conflicts).toEqual([]);
   });
@@ -422,7 +426,7 @@ describe('the history', () => {
       for (const note of ['first', 'second']) await write('eu', [set('title', note)], { entity, note });
     });
     expect(await lostNotes(entity)).toEqual(lost);
-    await write('us', [set('title', 'again')], { entity });
+    await write('us', [set('title', 'again')], { entity, isRestoring: true });
     await write('us', [], { entity, kind: 'delete' });
     expect(await lostNotes(entity)).toEqual(lost);
   });
@@ -439,7 +443,12 @@ describe('the history', () => {
 
   it('marks a retried write if a second delete had seen only the attempt that lost to the first', async () => {
     await start();
-    const retried = { entity: task, mutationId: world.newMutationId('eu'), note: 'retried' };
+    const retried = {
+      entity: task,
+      isRestoring: true,
+      mutationId: world.newMutationId('eu'),
+      note: 'retried',
+    };
     world.links.isolate('eu', ['ap', 'us']);
     await write('us', [], { entity: task, kind: 'delete' });
     await world.clock.until(() => storedDots(task).length === 1, 'ap has the delete');
@@ -459,7 +468,7 @@ describe('the history', () => {
     await start();
     await apart(async () => {
       await write('eu', [], { entity: task, kind: 'delete' });
-      await write('eu', [tag('add', 'x')], { entity: task, note: 'eu' });
+      await write('eu', [tag('add', 'x')], { entity: task, note: 'eu', ifMatch: 'absent' });
       await write('eu', [], { entity: task, kind: 'delete' });
       await write('us', [tag('add', 'x')], { entity: task, note: 'us' });
       await write('us', [tag('remove', 'x')], { entity: task });
@@ -470,7 +479,7 @@ describe('the history', () => {
   it('does not mark a command of which one attempt had seen the delete', async () => {
     await start();
     await write('eu', [set('title', 'seen')], { entity: task });
-    const retried = { entity: task, mutationId: world.newMutationId('eu') };
+    const retried = { entity: task, isRestoring: true, mutationId: world.newMutationId('eu') };
     await apart(async () => {
       await write('us', [], { entity: task, kind: 'delete' });
       await write('eu', [set('title', 'once')], { entity: task, note: 'once' });
@@ -481,7 +490,7 @@ describe('the history', () => {
 
   it('does not mark a write of which one attempt followed the delete, although another region had seen only the other', async () => {
     await start();
-    const retried = { entity: task, mutationId: world.newMutationId('eu') };
+    const retried = { entity: task, isRestoring: true, mutationId: world.newMutationId('eu') };
     await apart(async () => {
       await write('eu', [setAt('lines', 'x', 'edit')], { ...retried, note: 'eu' });
       await write('us', [], { entity: task, kind: 'delete' });
@@ -493,7 +502,7 @@ describe('the history', () => {
       world.links.healAll();
       world.links.isolate('us', ['ap', 'eu']);
       while ((await seenIn('ap')).size === 1) await world.clock.advance(100);
-      await write('ap', [setAt('lines', 'x', 'newer')], { entity: task });
+      await write('ap', [setAt('lines', 'x', 'newer')], { entity: task, isRestoring: true });
       await write('us', [setAt('lines', 'x', 'edit')], { ...retried, note: 'us' });
     });
     expect(await lostNotes(task)).toEqual([]);
@@ -504,7 +513,7 @@ describe('compaction', () => {
   it('keeps the sides of an open conflict with all their attempts', async () => {
     await start(shortDays);
     await write('us', [set('title', 'old')], { entity: task });
-    const retried = { entity: task, mutationId: world.newMutationId('eu'), note: 'lost' };
+    const retried = { entity: task, isRestoring: true, mutationId: world.newMutationId('eu'), note: 'lost' };
     await apart(async () => {
       await write('us', [], { entity: task, kind: 'delete' });
       for (const region of ['eu', 'ap']) await write(region, [set('title', 'edit')], retried);
@@ -581,7 +590,7 @@ describe('compaction', () => {
     await bothWrite();
     await world.clock.advance(historyMillis);
     await write('ap', [], { kind: 'erase' });
-    await bothWrite();
+    await bothWrite(undefined, doc, { isRestoring: true });
     await world.clock.advance(historyMillis);
     expect(storedDots()).toEqual(['ap~1:1', 'eu~1:2', 'us~1:2']);
   });
@@ -590,7 +599,7 @@ describe('compaction', () => {
     await start(shortDays);
     const { dot } = await write('eu', [set('title', 'secret')]);
     await write('eu', [], { kind: 'erase' });
-    await write('eu', [set('title', 'new')]);
+    await write('eu', [set('title', 'new')], { ifMatch: 'absent' });
     await world.clock.advance(2_500);
     await write('eu', [set('title', 'newer')]);
     await forgeMet([dot]);

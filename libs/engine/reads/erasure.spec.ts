@@ -38,8 +38,8 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
   const world = await MemoryWorld.started({ regions, shards: 1, types, ...more });
   const send = (region: string, command: Omit<Command, 'entity'>) =>
     world.run(world.region(region).commands.handle({ entity, caller: 'app', ...command }, options));
-  const change = (region: string, operation: FieldOperation) =>
-    send(region, { kind: 'update', operations: [operation], note: 'for Maria' });
+  const change = (region: string, operation: FieldOperation, ifMatch?: 'absent') =>
+    send(region, { kind: 'update', operations: [operation], note: 'for Maria', ...(ifMatch && { ifMatch }) });
   const isApplied = (): boolean =>
     [...world.databases.values()].every(({ shards }) => shards[0]?.unapplied.size === 0);
   return {
@@ -48,6 +48,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
     send,
     change,
     name: (region: string, value: string) => change(region, { field: 'name', op: 'set', value }),
+    create: (region: string, value: string) => change(region, { field: 'name', op: 'set', value }, 'absent'),
     erase: (region: string) => send(region, { kind: 'erase', operations: [], note: 'ticket 17' }),
     valueIn: async (region: string, id = entity.id) =>
       (await world.run(world.region(region).reader.read({ ...entity, id }, options))).value,
@@ -68,7 +69,7 @@ async function conflictsIn(world: MemoryWorld, region: string) {
 
 describe('an erasure', () => {
   it('wins over a concurrent change and says so, and leaves no value in states, conflicts, the history and point-in-time reads', async () => {
-    const { world, name, change, erase, valueIn } = await start('eventual');
+    const { world, name, create, change, erase, valueIn } = await start('eventual');
     world.links.isolate('us', ['eu', 'ap']);
     await name('us', 'Maria 1');
     await name('eu', 'Maria 2');
@@ -78,7 +79,7 @@ describe('an erasure', () => {
     expect(await conflictsIn(world, 'ap')).toHaveLength(1);
     world.links.isolate('us', ['eu', 'ap']);
     await erase('us');
-    await name('us', 'Ada');
+    await create('us', 'Ada');
     const { mutationId } = await name('eu', 'Maria 4');
     world.links.healAll();
     await world.converged();
@@ -121,7 +122,12 @@ describe('an erasure', () => {
           const kind = (['erase', 'delete'] as const)[random(round < 3 ? 10 : 40)] ?? 'update';
           const operations =
             kind === 'update' ? [{ field: 'name', op: 'set', value: `${round} ${step}` }] : [];
-          const command = { kind, operations, mutationId: `key-${round}-${step}` } as const;
+          const command = {
+            kind,
+            operations,
+            isRestoring: true,
+            mutationId: `key-${round}-${step}`,
+          } as const;
           await send(regions[random(3)]!, command);
           if (random(4) === 0) await send('us', command);
         }
@@ -217,10 +223,10 @@ describe('an erasure', () => {
     await erase('us');
     await change('eu', { field: 'units', op: 'spend', by: 4 });
     const restock = { field: 'units', op: 'increment', by: 3 };
-    await expect(change('us', restock)).rejects.toMatchObject({ code: 'not_yet_stable' });
+    await expect(change('us', restock, 'absent')).rejects.toMatchObject({ code: 'not_yet_stable' });
     world.links.healAll();
     await world.clock.advance(3_000);
-    await change('us', restock);
+    await change('us', restock, 'absent');
     await world.converged();
     for (const region of regions) expect(await valueIn(region)).toMatchObject({ units: { value: 3 } });
   });
@@ -251,13 +257,13 @@ describe('an erasure in a region that has quarantined an event', () => {
 
   it('ends the quarantine of changes and erasures from a clock that was a year ahead', async () => {
     const skewMillis = new Map([['ap', 365 * 86_400_000]]);
-    const { world, name, erase, valueIn, allApplied } = await start('eventual', { skewMillis });
+    const { world, name, create, erase, valueIn, allApplied } = await start('eventual', { skewMillis });
     await name('ap', 'Maria');
     await erase('ap');
     await quarantinedIn(world, 2);
     await erase('us');
     await allApplied();
-    const { dot } = await name('us', 'Ada');
+    const { dot } = await create('us', 'Ada');
     await allApplied();
     for (const region of regions) expect(await valueIn(region)).toEqual({ name: 'Ada', tags: [] });
     expect(statesOf(world).size).toBe(1);
@@ -281,7 +287,12 @@ describe('an erasure in a region that has quarantined an event', () => {
     await allApplied();
     world.links.isolate('us', ['eu', 'ap']);
     const operations = [{ field: 'name', op: 'set', value: 'Ada' }];
-    const retried = { kind: 'update', operations, mutationId: world.newMutationId('us') } as const;
+    const retried = {
+      kind: 'update',
+      operations,
+      ifMatch: 'absent',
+      mutationId: world.newMutationId('us'),
+    } as const;
     for (const region of ['us', 'eu']) await send(region, retried);
     world.links.healAll();
     await allApplied();

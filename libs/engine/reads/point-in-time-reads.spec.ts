@@ -54,7 +54,7 @@ async function writeRandomly(world: MemoryWorld, type: string, random: SeededRan
     ]);
     const change = random.chance(0.04)
       ? { kind: 'delete' as const, operations: [] }
-      : { operations: [operation] };
+      : { operations: [operation], isRestoring: true };
     const command = {
       ...increment,
       ...change,

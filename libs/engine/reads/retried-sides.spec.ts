@@ -48,6 +48,6 @@ it('lists a lost edit without changes if another attempt of it may have been res
   world.links.heal('us', 'ap');
   world.links.heal('ap', 'us');
   await world.clock.until(() => world.cursorOf('ap', 'us', 'likes', 'a').applied === 3, 'ap has the edit');
-  await like(world, 'ap', 'a', add(1_101));
+  await like(world, 'ap', 'a', { ...add(1_101), isRestoring: true });
   expect(await editsAfterHealing(world)).toMatchObject([{ kept: false, changes: [] }]);
 });

@@ -135,7 +135,7 @@ it.each<readonly [string, EntityType['onDelete'], Order, Order, Json]>([
       for (const command of order) {
         const operation = commands[command];
         const change = operation
-          ? ({ kind: 'update', operations: [operation] } as const)
+          ? ({ kind: 'update', operations: [operation], isRestoring: true } as const)
           : ({ kind: 'delete', operations: [] } as const);
         await world.run(
           world

@@ -30,8 +30,9 @@ async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
   const entity = { type, id: '1' };
   const send = (region: string, command: Omit<Command, 'entity'>) =>
     world.run(world.region(region).commands.handle({ entity, caller: 'app', ...command }, wait));
-  const write = (region: string, value: string) =>
+  const write = (region: string, value: string, ifMatch?: 'absent') =>
     send(region, {
+      ...(ifMatch && { ifMatch }),
       kind: 'update',
       observed: new Map(),
       operations: [
@@ -71,7 +72,7 @@ describe('erased events', () => {
     const beforeMillis = world.clock.wallMillis() - 1;
     world.links.isolate('us', ['eu', 'ap']);
     await send('us', { kind: 'erase', operations: [], note: 'ticket 17' });
-    await write('us', 'Ada');
+    await write('us', 'Ada', 'absent');
     await send('eu', { kind: 'update', operations: [{ field: 'register', op: 'set', value: 'Maria 2' }] });
     await world.clock.advance(historyMillis);
     expect(storesName(world, 'us')).toBe(true);
@@ -129,7 +130,7 @@ describe('erased events', () => {
     await write('us', 'Ada');
     await send('us', { kind: 'erase', operations: [] });
     await world.clock.advance(3_000);
-    await write('us', 'Maria');
+    await write('us', 'Maria', 'absent');
     await send('us', { kind: 'erase', operations: [] });
     await world.clock.advance(3_000);
     const audit = await world.run(world.region('us').history.erasures(entity));

@@ -39,8 +39,13 @@ async function start(onDelete: 'update-wins' | 'delete-wins' = 'update-wins') {
   return {
     world,
     databaseOf,
+    /** Its updates bring a deleted or erased cart back. */
     send: (region: string, change: Change, mutationId = world.newMutationId(region)) =>
-      world.run(world.region(region).commands.handle({ entity: cart, ...change, mutationId }, wait)),
+      world.run(
+        world
+          .region(region)
+          .commands.handle({ entity: cart, ...change, mutationId, isRestoring: true }, wait),
+      ),
     valueAt: async (region: string, atMillis: number) =>
       (await world.run(world.region(region).pointInTime.read(cart, { atMillis }, wait))).value,
     compactedIn: (region: string) => databaseOf(region).baseSnapshots.get('cart/a')?.events ?? 0,

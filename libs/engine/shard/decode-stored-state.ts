@@ -4,7 +4,7 @@
  * is cheaper to decode.
  */
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import { declaredFields, unwrittenValue } from '@atoll/core/entity/declared-fields.js';
+import { declaredFields, unwrittenValue, valueOfKey } from '@atoll/core/entity/declared-fields.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import {
   decodeEntity,
@@ -66,7 +66,7 @@ export function storedValueReader(type: EntityType, select?: readonly string[]):
     try {
       const stored = storedObject(parseJson(row.value) as Json);
       const value: Record<string, Json> = {};
-      for (const field of fields) value[field.name] = stored[field.fieldKey] ?? unwrittenValue(field);
+      for (const field of fields) value[field.name] = valueOfKey(stored, field) ?? unwrittenValue(field);
       return { value, state: { ...emptyEntity, ...decodeVersions(row.state) } };
     } catch {
       // The row is damaged. The caller then decodes the whole state, which gives the value or reports the

@@ -447,7 +447,7 @@ describe('a row that does not fit its log', () => {
 
     await like(world, 'us', 'a', { kind: 'erase', operations: [] });
     await world.converged();
-    await like(world, 'eu');
+    await like(world, 'eu', 'a', { ifMatch: 'absent' });
     expect(await likesInAll(world)).toEqual([1, 1, 1]);
     expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
     await world.clock.until(

@@ -78,7 +78,7 @@ interface Attempt {
 /** The conditions of a write, as in `Atoll-Conditions`. */
 interface WriteConditions {
   readonly unchanged: JsonObject | undefined;
-  readonly seen: Seen | undefined;
+  readonly seen: Seen;
 }
 
 type RejectedOutcome = Extract<SyncOutcome, { readonly rejected: string }>;
@@ -292,13 +292,14 @@ export class EntitySync {
     attempt: Attempt,
     unchanged: JsonObject | undefined,
   ): Promise<SyncOutcome | undefined> {
-    const first = await this.tryWrite(change, index, attempt, { unchanged, seen: change.version });
+    const seen = change.version ?? attempt.seen;
+    const first = await this.tryWrite(change, index, attempt, { unchanged, seen });
     if (first === undefined || !('unseen' in first)) return first;
     // The region also counts the earlier changes of this browser as unseen.
     const { firstRead, seen: upTo } = attempt;
     // The older history can be long, or compacted.
     const areAllNewer = firstRead && first.unseen.every((effect) => isRuledOutBy(firstRead.value, effect));
-    const above = union(change.version ?? {}, areAllNewer ? firstRead.seen : {});
+    const above = union(seen, areAllNewer ? firstRead.seen : {});
     const found = await attempt.recent.findOfOthers(first.unseen, {
       above,
       upTo,
@@ -359,7 +360,7 @@ export class EntitySync {
     const read = (change.isBlind ? undefined : (change.readVersion ?? change.version)) ?? observed;
     const known =
       read && operations.some((one) => replacesValue(fields, one)) && recent.knownAt(read, present);
-    const conditions = { ...(unchanged && { unchanged }), ...(seen && { seen }), ...(known && { known }) };
+    const conditions = { ...(unchanged && { unchanged }), seen, ...(known && { known }) };
     const options = {
       mutationId,
       conditions,

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { z } from 'zod';
-import { lastWriterWins } from '@atoll/schema';
+import { addWinsMap, counter, lastWriterWins } from '@atoll/schema';
 import { byKeys, entityRow, typeWith, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
@@ -15,6 +15,11 @@ const moment = typeWith('moment', {
   day: lastWriterWins(z.iso.date()),
   uuid: lastWriterWins(z.uuid()),
   either: lastWriterWins(z.union([z.iso.date(), z.literal('never')])),
+});
+const cart = typeWith('cart', {
+  lines: addWinsMap(counter({ min: 0 })),
+  bags: addWinsMap(addWinsMap(counter({ min: 0 }))),
+  debts: addWinsMap(counter()),
 });
 const createPayments = `
   create table payment as select n * 300 as rental_id, n as amount from generate_series(1, ${payments}) as n;
@@ -42,7 +47,7 @@ beforeAll(async () => {
   database = await ScratchDatabase.create();
   ({ sql } = database);
   log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4, trustStorage: true });
-  await log.createTypeViews([rental, note, moment]);
+  await log.createTypeViews([rental, note, moment, cart]);
   writer = await Writer.of(log);
   const rentalRow = (id: number) => ({
     ...entityRow({ type: 'rental', id: `${id}` }),
@@ -64,6 +69,24 @@ beforeAll(async () => {
 afterAll(async () => {
   await log?.close();
   await database?.drop();
+});
+
+test('a view omits the lines below 1 of a map of quantities', async () => {
+  const lines = { tea: -1, cup: 0, jam: 1, egg: 12 };
+  const values = { full: { lines, bags: { gift: lines, empty: { tea: -1 } }, debts: lines }, unwritten: {} };
+  await writer.write({
+    entities: Object.entries(values).map(([id, value]) => ({
+      ...entityRow({ type: 'cart', id }),
+      value: JSON.stringify(byKeys(cart, value)),
+    })),
+  });
+  const shown = { jam: 1, egg: 12 };
+  const expected = [
+    { lines: shown, bags: { gift: shown, empty: {} }, debts: lines },
+    { lines: {}, bags: {}, debts: {} },
+  ];
+  const { rows } = await sql.query('select lines, bags, debts, value from atoll_data.cart order by id');
+  expect(rows).toEqual(expected.map((value) => ({ ...value, value })));
 });
 
 interface Plan {

@@ -1,6 +1,8 @@
 import { dayPattern } from '@atoll/core/encoding/instants.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { hasQuantities } from '@atoll/core/policies/collections.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { PolicyPreview } from '@atoll/core/policies/policy-definition.js';
 import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
 import { instantSql } from '../indexes/instant-sql.js';
 
@@ -48,6 +50,20 @@ export function columnExpression(value: string, name: string, policy: Json): str
     case 'jsonb':
       return `nullif(${value} -> ${name}, 'null')`;
   }
+}
+
+/**
+ * `withoutOmittedLines` in SQL.
+ *
+ * @param stored SQL expression of a field's stored value, a `jsonb`
+ */
+export function withoutOmittedLinesSql(policy: PolicyPreview, stored: string, depth = 0): string {
+  const { entry } = policy;
+  if (!entry || !hasQuantities(policy)) return stored;
+  const line = `line${depth}`;
+  const value = withoutOmittedLinesSql(entry, `${line}.value`, depth + 1);
+  return `(select coalesce(jsonb_object_agg(${line}.key, ${value}), '{}') from jsonb_each(${stored}) as ${line}
+    ${entry.isQuantity ? `where ${line}.value >= '1'::jsonb` : ''})`;
 }
 
 function columnTypeOf(policy: Json): SqlType {

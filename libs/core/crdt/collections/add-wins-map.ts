@@ -2,6 +2,8 @@ import type { Actor } from '../../clocks/dot.js';
 import { canonicalText, quoted } from '../../encoding/canonical-json.js';
 import { ChunkedMap } from '../../encoding/chunked-map.js';
 import { definedProperties, isObject, propertyOf, type Json, type JsonObject } from '../../encoding/json.js';
+import { isOmittedLine } from '../../policies/collections.js';
+import { previewOf } from '../../policies/preview-of.js';
 import { cachedJson, joinMembers, jsonOfChunks } from '../cached-json.js';
 import {
   isNoop,
@@ -53,6 +55,9 @@ export type AddWinsMap<Inner> = ChunkedMap<Entry<Inner>>;
  * Values that were overwritten, removed or disabled before a key was removed do not come back when the key is
  * added again.
  *
+ * In a map of quantities, a decrement that is concurrent with a removal can leave −1. Clamping does not
+ * commute, so the state keeps the −1. The value omits such a line, and the next write removes it first.
+ *
  * Source: the map of riak_dt and of Antidote (`antidote_crdt_map_rr`); Almeida et al., "Delta State
  * Replicated Data Types", 2018, §7.4, arXiv:1603.01529.
  *
@@ -64,6 +69,10 @@ export function addWinsMap<Inner, InnerChange>(
   type State = AddWinsMap<Inner>;
   const entries = entryPolicy(inner);
   const { carriedByRemoval, conflictsAt, fullness, mergeSiblings, reset, siblings } = inner;
+  const ofEntries = previewOf(inner.description);
+  const isOmitted = (entry: Entry<Inner>): boolean =>
+    ofEntries.isQuantity === true && isOmittedLine(ofEntries, inner.value(entry.inner));
+  const isShown = (entry: Entry<Inner>): boolean => entries.isPresent(entry) && !isOmitted(entry);
   const withEntry = (state: State, key: string, entry: Entry<Inner>): State =>
     state.with(key, entries.isEmpty(entry) ? undefined : entry);
   const mapEntries = (state: State, change: (entry: Entry<Inner>, key: string) => Entry<Inner>): State =>
@@ -82,6 +91,16 @@ export function addWinsMap<Inner, InnerChange>(
     initial: () => new ChunkedMap(),
     isInitial: (state) => state.isEmpty,
     decide: (state, operation, stamp) => decide(state, { operation, stamp, inner }),
+    ...((ofEntries.isQuantity ?? inner.removalBefore) && {
+      removalBefore(state: State, operation: Operation): Operation | undefined {
+        const read = readOperation(operation);
+        if (read.kind !== 'at') return undefined;
+        const entry = state.get(read.key) ?? entries.initial;
+        if (entries.isPresent(entry) && isOmitted(entry)) return { op: 'remove', key: read.key };
+        const then = inner.removalBefore?.(entry.inner, read.then);
+        return then && { op: 'at', key: read.key, then };
+      },
+    }),
     readChange: (json) => readChange(json, inner),
     writeChange: (change): Json =>
       change.kind === 'at'
@@ -122,16 +141,17 @@ export function addWinsMap<Inner, InnerChange>(
     winnersOver(state, change) {
       const entry = state.get(change.key) ?? entries.initial;
       if (change.kind === 'at') return inner.winnersOver?.(entry.inner, change.then);
-      return entries.isPresent(entry) ? entry.marks.map(({ dot }) => dot) : [];
+      return isShown(entry) ? entry.marks.map(({ dot }) => dot) : [];
     },
 
     isNoop(state, stamped) {
       const { change } = stamped;
-      const entry = state.get(change.key);
-      const isPresent = entry !== undefined && entries.isPresent(entry);
-      if (change.kind === 'remove') return !isPresent;
-      if (!isPresent) return onlyRemoves(inner, change.then);
-      return isNoop(inner, entry.inner, { ...stamped, change: change.then });
+      const entry = state.get(change.key) ?? entries.initial;
+      if (change.kind === 'remove') return !isShown(entry);
+      if (isShown(entry)) return isNoop(inner, entry.inner, { ...stamped, change: change.then });
+      return ofEntries.isQuantity
+        ? isOmitted(entries.evolve(entry, stamped))
+        : onlyRemoves(inner, change.then);
     },
     ...(conflictsAt && {
       conflictsAt: (state: State, path: readonly string[]) =>
@@ -144,7 +164,7 @@ export function addWinsMap<Inner, InnerChange>(
     },
 
     value(state) {
-      const shown = [...state].filter(([, entry]) => entries.isPresent(entry));
+      const shown = [...state].filter(([, entry]) => isShown(entry));
       return Object.fromEntries(shown.map(([key, entry]) => [key, inner.value(entry.inner)]));
     },
     ...(siblings && {
@@ -163,7 +183,7 @@ export function addWinsMap<Inner, InnerChange>(
       const members = jsonOfChunks(this, state, form, (chunk) =>
         joinMembers(
           chunk
-            .filter(({ value }) => form === 'encode' || entries.isPresent(value))
+            .filter(({ value }) => form === 'encode' || isShown(value))
             .map(({ key, value }) => `${quoted(key)}:${entries.json(value, form)}`),
         ),
       );

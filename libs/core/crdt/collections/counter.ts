@@ -59,12 +59,17 @@ const initial: ResettableCounter = { increments: emptyCounter, base: register.in
  *
  * Source: Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011,
  * §3.1.3.
+ *
+ * @param options `min: 0` declares a quantity in a map. It changes neither the field key nor the merging
  */
-export function counter(): MergePolicy<ResettableCounter, CounterChange | ResetChange> {
+export function counter({ min }: { readonly min?: 0 | undefined } = {}): MergePolicy<
+  ResettableCounter,
+  CounterChange | ResetChange
+> {
   return {
     name: 'counter',
     code: 'counter',
-    description: { name: 'counter' },
+    description: { name: 'counter', ...(min === 0 && { min }) },
     replacesObserved: false,
 
     initial: () => initial,
