@@ -15,6 +15,13 @@ import type { ObservedWorld } from './observed-world.js';
 const isReset = ({ fieldKey, change }: FieldChange): boolean =>
   /[:(]counter\)*$/.test(fieldKey) && JSON.stringify(change).includes('"to":');
 
+/** No response shows a line below 1 in a cart. */
+export function checkQuantities(entity: EntityRef, value: JsonObject | undefined): void {
+  if (entity.type !== 'cart') return;
+  for (const [line, quantity] of Object.entries((value?.['lines'] ?? {}) as JsonObject))
+    check(Number(quantity) >= 1, `§4: ${entityKey(entity)} shows ${String(quantity)} of ${line}`);
+}
+
 /**
  * After a reset, a counter is no longer the sum of what clients have sent. So its stored value is compared
  * with the slow definition.

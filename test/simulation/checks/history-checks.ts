@@ -3,10 +3,12 @@ import { declaredFields } from '@atoll/core/entity/declared-fields.js';
 import { storedValue } from '@atoll/core/entity/entity-state.js';
 import type { PlaceOperation } from '@atoll/demo/consistency-checker/single-place.js';
 import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
+import { addsSomething } from '@atoll/core/entity/entity-type.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { balancesByRegion, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { Command, CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/commands.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
@@ -18,7 +20,8 @@ import {
   typesOfRelease,
   visitsField,
 } from '../world/entity-types.js';
-import { check, readEvent, storedEntities } from './commit-checks.js';
+import { check, readEvent, storedEntities, withoutErased } from './commit-checks.js';
+import { logOf } from './erasure-checks.js';
 import type { Observer } from './observer.js';
 
 /** A command, and what its client knows of it. */
@@ -109,6 +112,7 @@ export class HistoryChecks {
       );
     }
     for (const { entity, type, state } of storedEntities(this.database)) {
+      this.checkLastingDeletes(logOf(this.database, entity), type.onDelete === 'delete-wins');
       if (this.wasDeleted(entity) || entity.id.startsWith(probePrefix)) continue;
       const value = storedValue(state);
       for (const { name: field, fieldKey, policy } of countersOf(type.name)) {
@@ -127,6 +131,30 @@ export class HistoryChecks {
           );
           this.checkCounter(entity, field, free + reserved);
         }
+      }
+    }
+  }
+
+  /** PROTOCOL §11: no plain update of a client is the first write after an erasure, or a delete that wins. */
+  private checkLastingDeletes(log: readonly Event[], doDeletesWin: boolean): void {
+    const isWrite = (event: Event): boolean => event.kind === 'update' && addsSomething(event);
+    const left = withoutErased(log);
+    const deletes = log.filter(
+      (event) =>
+        event.erasure !== undefined || (doDeletesWin && event.kind === 'delete' && left.includes(event)),
+    );
+    if (deletes.length === 0) return;
+    const writes = log.filter(isWrite);
+    for (const event of left.filter(isWrite)) {
+      const sent = this.history.commands.find(({ mutationId }) => mutationId === event.mutation.id);
+      if (!sent || sent.command.ifMatch !== undefined) continue;
+      const earlier = writes.filter(({ dot }) => includes(event.context, dot));
+      for (const { dot, mutation } of deletes.filter((one) => includes(event.context, one.dot))) {
+        const attempts = log.filter((one) => one.mutation.id === mutation.id);
+        check(
+          earlier.some(({ context }) => attempts.some((attempt) => includes(context, attempt.dot))),
+          `§11: the update ${dotKey(event.dot)} has brought back ${entityKey(event.entity)} after ${dotKey(dot)}`,
+        );
       }
     }
   }

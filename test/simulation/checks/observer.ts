@@ -26,6 +26,7 @@ import {
   readEvent,
   seenOf,
 } from './commit-checks.js';
+import { checkQuantities } from './counter-checks.js';
 import { compactedFrom, withCompacted } from './compacted-events.js';
 import { checkSidesStored } from './conflict-checks.js';
 import { EventOrigins } from './event-origins.js';
@@ -165,6 +166,7 @@ export class Observer {
     if (value && nonNullTypes.includes(entity.type))
       this.world.tally(`required field of ${entity.type} read`);
     this.check(() => checkNonNull(entity, value));
+    this.check(() => checkQuantities(entity, value));
     this.check(() => checkAddress(value?.[addressField]));
     this.textReceived(JSON.stringify(value ?? null));
   }

@@ -5,6 +5,7 @@ import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Acks } from '@atoll/core/sessions/acks.js';
+import { pathOfLastingDelete } from '@atoll/core/sessions/conditions.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import {
   AcksIncomplete,
@@ -32,6 +33,7 @@ import {
   eventName,
   indexesOf,
   operationsToSendBack,
+  requiredOperations,
   typesOfRelease,
   vault,
   visitsField,
@@ -82,6 +84,8 @@ export class Client {
   >();
   /** By entity: the value of the last read. */
   private readonly lastRead = new Map<string, JsonObject | undefined>();
+  /** The entities whose update was rejected because they were deleted or erased. */
+  private readonly gone: EntityRef[] = [];
 
   constructor(
     private readonly world: SimWorld,
@@ -105,6 +109,7 @@ export class Client {
       else if (swarm.has('groups') && random.chance(0.25))
         await (random.chance(0.7) ? this.transfer() : this.readAccounts());
       else await this.change(random.pick(swarm.entities), `${this.id}.${step}`);
+      for (const creation of this.takeCreations()) await this.submit(creation);
     }
   }
 
@@ -114,6 +119,20 @@ export class Client {
     await Promise.all(
       regions.map((region) => this.attempt(region, sent, { acks: undefined, past: new Set() })),
     );
+    for (const creation of this.takeCreations()) await this.sendAtOnce(creation, regions);
+  }
+
+  /** Most entities are created again, or the rest of the run would test only their rejections. */
+  private takeCreations(): readonly Command[] {
+    const entities = new Map(this.gone.splice(0).map((entity) => [entityKey(entity), entity]));
+    return [...entities.values()]
+      .filter(() => this.random.chance(0.8))
+      .map((entity) => ({
+        entity,
+        kind: 'update',
+        ifMatch: 'absent',
+        operations: [...requiredOperations(entity.type), { field: visitsField, op: 'increment', by: 1 }],
+      }));
   }
 
   /** Misuses one mutation id: one region gets an update, and another region a delete. */
@@ -265,6 +284,12 @@ export class Client {
     if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
     if (response === undefined || response instanceof OperatingError) {
       this.rejected(`${mutationId} in ${region}`, response, command.session);
+      const path = response?.fields[0]?.path ?? '';
+      if (path.endsWith(pathOfLastingDelete)) {
+        world.tally('update of a deleted entity rejected');
+        const [, part = 0] = /^\/changes\/(\d+)/.exec(path) ?? [];
+        this.gone.push([command, ...(command.also ?? [])][Number(part)]!.entity);
+      }
       sent.isInDoubt ||= response === undefined || (response.retryable && !isLeaderCutOff(response));
       return response?.retryable === false;
     }

@@ -50,6 +50,9 @@ const incrementOrReset: Draw = (random, unique): ReturnType<Draw> => {
   if (random.chance(0.5)) return { op: 'set', value: to };
   return { op: 'reset', to, ...(random.chance(0.3) && { from: 0 }) };
 };
+const quantities = addWinsMap(counter({ min: 0 }));
+const changeQuantity: Draw = (random, unique) =>
+  random.chance(0.35) ? { op: 'increment', by: -random.between(1, 9) } : incrementOrReset(random, unique);
 const score: SimField = { policy: counter(), draw: incrementOrReset };
 const toggle: Draw = (random) => ({ op: random.chance(0.5) ? 'enable' : 'disable' });
 
@@ -183,10 +186,10 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     fields: {
       lines: {
-        policy: addWinsMap(counter()),
+        policy: quantities,
         draw: (random, unique) =>
           random.chance(0.75)
-            ? { op: 'at', key: random.pick(elements), then: incrementOrReset(random, unique) as Json }
+            ? { op: 'at', key: random.pick(elements), then: changeQuantity(random, unique) as Json }
             : { op: 'remove', key: random.pick(elements) },
       },
       score,
@@ -347,7 +350,7 @@ export const lastingField = 'tallies';
 /**
  * - `second` adds types, fields, a property, a status and an index.
  * - `rival` adds the same, but with another policy for one field, and another status at the same rank.
- * - `third` follows `second`. It removes two fields, changes a default, and adds a `merge`.
+ * - `third` follows `second`. It removes two fields, changes a default, and adds a `merge` and a `min`.
  */
 export const releases = ['first', 'second', 'rival', 'third'] as const;
 export type Release = (typeof releases)[number];
@@ -402,6 +405,7 @@ const laterFields: FieldsByType = {
 const changedFields: Partial<Record<Release, FieldsByType>> = {
   rival: { viewing: { state: statusWith('held') } },
   third: {
+    likes: { [lastingField]: { ...tallies, policy: quantities } },
     draft: { title: { ...requiredTitle, fallback: 'untitled' } },
     note: { word: { policy: multiValue(undefined, longest), draw: word } },
   },
