@@ -41,6 +41,7 @@ export default defineAtoll({
         toggles: maxRegister(),
       },
       indexes: { byBoard: { by: ['board'] }, byAssignee: { by: ['assignee'] } },
+      onDelete: 'delete-wins',
       historyDays,
     }),
   },

@@ -11,7 +11,7 @@ import { z } from 'zod';
 
 export default defineAtoll({
   entities: {
-    cart: entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) } }),
+    cart: entity({ fields: { lines: addWinsMap(counter({ min: 0 })), coupon: lastWriterWins(z.string()) } }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
     // Strong: of two users who pay or refund one order, in whatever regions, only one is the first.
     order: entity({

@@ -21,46 +21,19 @@ function ignoreFailedPrecondition(error: unknown): void {
   if (!(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
 }
 
-/**
- * A line is negative if one region lowered it while another lowered or removed it. The shop treats it as
- * absent.
- */
-function positiveLines(lines: Lines = {}): Lines {
-  return Object.fromEntries(Object.entries(lines).filter(([, quantity]) => quantity > 0));
-}
-
-/**
- * Otherwise one more tea would turn −1 into 0. `ifUnchanged` keeps the units that another request adds
- * meanwhile.
- */
-async function removeNegativeLine(shopper: Session<Shop>, id: string, sku: string): Promise<void> {
-  let cart = await shopper.cart.read(id);
-  while ((cart.value?.lines[sku] ?? 0) < 0) {
-    await shopper.cart
-      .update(id, { lines: { removeKeys: [sku] } }, { ifUnchanged: cart })
-      .catch(ignoreFailedPrecondition);
-    cart = await shopper.cart.read(id);
-  }
-}
-
 @Controller()
 export class ShopController {
   constructor(@Inject(CheckoutService) private readonly checkouts: CheckoutService) {}
 
   @Post('carts/:id/lines')
-  async add(
-    @Param('id') id: string,
-    @Body() { sku, quantity }: Line,
-    @AtollSession() shopper: Session<Shop>,
-  ) {
-    await removeNegativeLine(shopper, id, sku);
+  add(@Param('id') id: string, @Body() { sku, quantity }: Line, @AtollSession() shopper: Session<Shop>) {
     return shopper.cart.update(id, { lines: { at: { [sku]: { increment: quantity } } } });
   }
 
   @Get('carts/:id')
   async cart(@Param('id') id: string, @AtollSession() shopper: Session<Shop>) {
     const { value, syncing } = await shopper.cart.read(id);
-    return { lines: positiveLines(value?.lines), syncing };
+    return { lines: value?.lines ?? {}, syncing };
   }
 
   /**
@@ -69,7 +42,7 @@ export class ShopController {
    */
   @Post('carts/:id/checkout')
   async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>, @Body() body?: Checkout) {
-    const lines = positiveLines((await shopper.cart.read(id)).value?.lines);
+    const lines = (await shopper.cart.read(id)).value?.lines ?? {};
     if (Object.keys(lines).length === 0) throw new ConflictException('The cart is empty.');
     return this.checkouts.checkOut({ id, customer: body?.customer, lines });
   }

@@ -91,7 +91,7 @@ test('a line that was lowered in one region and removed in another is hidden, an
   await atoll.in.eu.cart.update('lowered', { lines: { removeKeys: ['tea'] } });
   await atoll.heal();
   await atoll.converged();
-  expect((await atoll.in.eu.cart.read('lowered')).value?.lines).toEqual({ tea: -1 });
+  expect((await atoll.in.eu.cart.read('lowered')).value?.lines).toEqual({});
   expect(await shown()).toHaveProperty('lines', {});
   expect(await Promise.all([1, 2].map((count) => add('eu', 'lowered', 'tea', count)))).toEqual([201, 201]);
   expect(await shown()).toHaveProperty('lines', { tea: 3 });
