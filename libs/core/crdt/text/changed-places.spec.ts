@@ -151,11 +151,11 @@ describe('the attempts of a save', () => {
     regions.heal().thenEverywhere('room six').thenSameBytes();
   });
 
-  it('keep one copy if a user deletes the other', () => {
+  it.each([2, 3])('keep one copy if a user deletes the other, at index %i', (index) => {
     const regions = save(read('a b'), 'eu', 'a c');
     save(save(regions, 'us', 'a x', retried), 'eu', 'a x', retried).heal();
     expect(regions.valueAt('us')).toBe('a xx');
-    regions.write('us', { op: 'splice', index: 3, delete: 1, insert: '' }, { protocol: 2 });
+    regions.write('us', { op: 'splice', index, delete: 1, insert: '' }, { protocol: 2 });
     regions.heal().thenEverywhere('a x').thenSameBytes();
   });
 });
