@@ -17,6 +17,7 @@ const constants: Readonly<Record<string, string>> = {
   'Stored state': 'engine/ports/limits entityBytesMax',
   'Yjs items of a text': 'core/crdt/text/text-bounds itemsMax',
   'Yjs clients of a text': 'core/crdt/text/text-bounds clientsMax',
+  'Compared part of a saved text': 'core/crdt/text/text-bounds comparedLengthMax',
   'Set in an index with `orderBy`': 'engine/batch/check-ordered-sets elementsMax',
   'Prefix by which strings are sorted': 'core/entity/index-definition sortedTextBytesMax',
   'Duration of a stock reservation': 'core/crdt/escrow/counter-decide reservationMillisMax',

@@ -51,6 +51,10 @@ export function effectOf(
         { place: [...place, 'increments'], kind: 'remove' },
         { place: [...place, 'base'], kind: 'set', value: stableText(to) },
       ];
+    // A stated value merges with the others by their maximum, and no write replaces it.
+    case 'grow-only-counter':
+    case 'bounded-counter':
+      return { place, kind: 'contribute' };
     case 'add-wins-map':
       if (then !== undefined) return effectOf(of, [...place, String(at)], then);
       return { place: [...place, String(remove)], kind: 'remove' };

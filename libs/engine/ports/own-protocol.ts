@@ -11,7 +11,8 @@ export const ownProtocol: ProtocolRange = { version: 2, oldest: 1 };
  * their events. The status lists them, each as a clause.
  */
 export const awaitedCorrections: readonly string[] = [
-  'concurrent creations of a bounded or grow-only counter count once',
+  'concurrent saves of a text keep both edits',
+  'concurrent creations of a text, a bounded counter or a grow-only counter count once',
 ];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {
