@@ -33,6 +33,10 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2/http-api.json.gz': 'ed904bac57ae46e4af1d038da5afb773d07f8328e6e97bcb37d284ce6ee60b47',
   'protocol-2/messages.json': '24e087a7acd1c37812ef54f83d00a2a3f7e08c43957dac1757941d3fa251ec36',
   'protocol-2/migrations.json': '11c9b4e952aaecaa243f36d19729644a9d4e7106b6d6277915c2ba9c73306e78',
+  'protocol-2b/kafka-and-tokens.json': 'd0c976d2577b543e4e08f3059d2a70c7157497eb55f9fd4d56063e0ef69fa8c2',
+  'protocol-2b/merged-events.json': 'c645b930c0bb50ff0352b82ec54294f0bcf7a0b3b9a924b75c77f8da20c7496e',
+  'protocol-2b/messages.json': 'ccdea68c02b122a08c4f862ca891a254488a47cf070f36e02950ba09babe9c78',
+  'protocol-2b/shard-actors.json': 'ccd881cfc715f6c2b9ad30c7946ac7c27189c23bf43d7e25234ca51f76ea9b40',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

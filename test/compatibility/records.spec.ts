@@ -4,6 +4,7 @@ import { proofHeader } from '@atoll/adapters/kafka/driver.js';
 import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
 import { hashOf } from '@atoll/adapters/postgres/indexes/index-sql.js';
 import { migrations, recordedName } from '@atoll/adapters/postgres/migrations.js';
+import { readActors, writeActors } from '@atoll/adapters/postgres/shard-actors.js';
 import { storedFormat } from '@atoll/core/entity/entity-state.js';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
@@ -169,6 +170,26 @@ const stored = new Fixture('migrations.json', () => ({
   storedFormat,
   steps: migrations.map((step) => `${step.number}: ${recordedName(step)}`),
 }));
+
+const sharing = { regions: ['eu', 'us'], isAgreed: true };
+const actors = new Fixture('shard-actors.json', (): unknown =>
+  JSON.parse(
+    writeActors({
+      isJoined: true,
+      replacementRecords: new Map(),
+      removed: new Map(),
+      lastSeqs: new Map(),
+      sharing,
+    }),
+  ),
+);
+
+it.for(actors.versions)(
+  'reads the regions with a share, as protocol version %s stores them',
+  async (version) => {
+    expect(readActors(await actors.read(version)).sharing, advice.unreadable).toEqual(sharing);
+  },
+);
 
 describe('this build', () => {
   it('has the migrations and the stored format of its protocol version', async () => {
