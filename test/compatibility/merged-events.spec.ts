@@ -1,4 +1,4 @@
-/** Concurrent events with the forms that wait for the switch to protocol version 2, and what they merge to. */
+/** Concurrent events with the forms of protocol version 2, and what they merge to. */
 import { expect, it } from 'vitest';
 import { addWinsMap, boundedCounter, growOnlyCounter, text } from '@atoll/core/crdt/policies.js';
 import type { Json } from '@atoll/core/encoding/json.js';

@@ -396,8 +396,8 @@ export const requestRows = {
     response: joined,
   }),
   /**
-   * Asks whether the receiver divides the units of a new bounded counter among the same regions. Only a region
-   * that has switched to protocol version 2 sends it.
+   * Asks whether the receiver divides the units of a new bounded counter among the same regions. Only a
+   * region that has switched to protocol version 2 sends it.
    */
   sharing: request({
     senders: 'peers',

@@ -18,8 +18,8 @@ const createdPrefix = `${probePrefix}created-`;
 const counters = ['left', 'seats'];
 
 /**
- * A hook in several regions creates the same entity, with two bounded counters and a grow-only one. Some hooks
- * retry in another region, and each then sells.
+ * A hook in several regions creates the same entity, with two bounded counters and a grow-only one. Some
+ * hooks retry in another region, and each then sells.
  */
 export async function createEverywhere(
   world: SimWorld,

@@ -108,7 +108,7 @@ function decideIncrement(context: Context, operation: Operation): CounterAction 
 
 /**
  * Decides the first units. With a maximum, they count against the initial escrow. Before any claim, they need
- * no escrow of this region: a claim is usable only when it is stable, and its region then knows this creation.
+ * no escrow of this region: a claim is usable only when it is stable, and its region then has this event.
  */
 function decideCreation(context: Context, operation: Operation): CounterAction | Rejection {
   const { escrow, initial, bounds, cluster, stamp } = context;
