@@ -43,12 +43,25 @@ const text: ValueCase = {
 /** Without maps, and without the bounded counter, which no map can contain. */
 export const leafCases: Readonly<Record<string, ValueCase>> = { ...simpleCases, text };
 
+/** It is valid only in a map. */
+export const quantity: ValueCase = {
+  policy: policies.counter({ min: 0 }),
+  operation: fc.oneof(
+    fc.record({ op: fc.constant('increment'), by: fc.integer({ min: -3, max: 3 }) }),
+    fc.record({ op: fc.constant('reset'), to: fc.integer({ min: -1, max: 3 }) }),
+  ),
+};
+
 /** Each policy alone, in a map, and in a map of maps. */
-export const valueCases = Object.entries(leafCases).flatMap(([name, leaf]): [string, ValueCase][] => [
-  [name, leaf],
-  [`a map of ${name}`, mapOf(leaf)],
-  [`a map of maps of ${name}`, mapOf(mapOf(leaf))],
-]);
+export const valueCases: readonly [string, ValueCase][] = [
+  ...Object.entries(leafCases).flatMap(([name, leaf]): [string, ValueCase][] => [
+    [name, leaf],
+    [`a map of ${name}`, mapOf(leaf)],
+    [`a map of maps of ${name}`, mapOf(mapOf(leaf))],
+  ]),
+  ['a map of quantities', mapOf(quantity)],
+  ['a map of maps of quantities', mapOf(mapOf(quantity))],
+];
 
 export const deleteRules = fc.constantFrom('update-wins' as const, 'delete-wins' as const);
 

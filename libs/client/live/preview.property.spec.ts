@@ -7,7 +7,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeType } from '@atoll/core/entity/describe-type.js';
 import { builtInPreviews } from '@atoll/core/policies/preview-of.js';
 import { Scenario, type RegionName } from '@atoll/test/properties/scenario.js';
-import { leafCases, mapOf, type ValueCase } from '@atoll/test/properties/value-cases.js';
+import { leafCases, mapOf, quantity, type ValueCase } from '@atoll/test/properties/value-cases.js';
 import { preview } from './preview.js';
 
 const operationOf = (op: readonly string[], others: Readonly<Record<string, fc.Arbitrary<Json>>> = {}) =>
@@ -32,14 +32,6 @@ const leaves: readonly ValueCase[] = Object.values({
   highest: { policy: policies.maxRegister(), operation: operationOf(['raise'], { value: number }) },
   lowest: { policy: policies.minRegister(), operation: operationOf(['lower'], { value: number }) },
 });
-
-const quantity: ValueCase = {
-  policy: policies.counter({ min: 0 }),
-  operation: fc.oneof(
-    operationOf(['increment'], { by: fc.integer({ min: -3, max: 3 }) }),
-    operationOf(['reset'], { to: fc.integer({ min: -1, max: 3 }) }),
-  ),
-};
 
 const subjects = [
   mapOf(quantity),

@@ -16,6 +16,7 @@ const { entityTypes: types } = schema.defineAtoll({
     customer: schema.entity({ fields }),
     account: schema.entity({ fields: { register: fields.register }, consistency: 'strong' }),
     cart: schema.entity({ fields, historyDays: 7, expires: true }),
+    draft: schema.entity({ fields, historyDays: 7, expires: true, onDelete: 'delete-wins' }),
   },
 });
 const regions = ['us', 'eu', 'ap'];
@@ -245,4 +246,15 @@ describe('an entity of a type with `expires`', () => {
   it('needs `historyDays`', () => {
     expect(() => schema.entity({ fields, expires: true })).toThrow('needs historyDays');
   });
+});
+
+it('an expiry counts as a delete, so an update does not bring back an entity of a delete-wins type', async () => {
+  const { world, send, write, valueIn } = await start('draft');
+  await write('us', 'Ada');
+  await world.clock.advance(historyMillis);
+  expect(await valueIn('us')).toBeUndefined();
+  const update = { kind: 'update', operations: [{ field: 'register', op: 'set', value: 'Bo' }] } as const;
+  await expect(send('us', update)).rejects.toThrow('This draft was deleted');
+  await send('us', { ...update, ifMatch: 'absent' });
+  expect(await valueIn('us')).toMatchObject({ register: 'Bo' });
 });

@@ -782,7 +782,7 @@ describe('an erased entity', () => {
       await expect.poll(shown).toEqual(['Maria']);
     }
     await erase(id);
-    if (!isEarly) await items().change(id, set('list', id));
+    if (!isEarly) await items().create(id, { list: id });
     keep(list);
     await expect.poll(shown).toEqual(isEarly ? [] : [null]);
 
@@ -836,7 +836,7 @@ describe('an erased entity', () => {
     item.change([set('list', 'Maria')]);
     await item.saved();
     await erase('again');
-    await items().change('again', set('list', 'again'));
+    await items().create('again', { list: 'again' });
     const list = live.item.list('byList', { where: { list: 'again' } });
     keep(list);
     await reach(list, 'fresh');
@@ -871,9 +871,11 @@ describe('a change that was made offline', () => {
     const { item } = await browser.openOffline(entity.id, type);
     const make = (step: Step) => (step === 'delete' ? item.delete() : item.change(step as never));
     own.forEach(make);
-    for (const step of others)
+    for (const [at, step] of others.entries()) {
+      const creating = others[at - 1] === 'delete' && { ifNoneMatch: '*' as const };
       if (step === 'delete') await us.remove(entity, options());
-      else await us.change(entity, { operations: [step].flat() }, options());
+      else await us.change(entity, { operations: [step].flat() }, { ...options(), ...creating });
+    }
     browser.onResponse = () => {
       browser.onResponse = () => undefined;
       throw new TypeError('network error');
