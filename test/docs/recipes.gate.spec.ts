@@ -311,7 +311,12 @@ describe('the recipe "Delete the children of a deleted entity"', () => {
     await write('us', 'comment', 'old', { post: '1' });
     await deletePost('1');
     await consume('us', 'post', { type: 'deleted' });
-    await write('us', 'post', '1', { title: 'Again' });
+    const operations = [{ field: 'title', op: 'set', value: 'Again' }];
+    await at.us.change(
+      { type: 'post', id: '1' },
+      { operations },
+      { mutationId: newMutationId('us'), ifNoneMatch: '*' },
+    );
     await write('us', 'comment', 'new', { post: '1' });
 
     await consume('us', 'post', { type: 'deleted' });
