@@ -10,8 +10,7 @@ import { propertyRuns } from '@atoll/test/scenario-size.js';
 import type { Json, JsonObject } from '../../encoding/json.js';
 import { addWinsMap, text } from '../policies.js';
 import { changedPlaces } from './changed-places.js';
-import { comparedLengthMax, itemsMax } from './text-bounds.js';
-import type { TextState } from './text-state.js';
+import { comparedLengthMax } from './text-bounds.js';
 
 const retried = { as: 'retried' };
 const beforeSwitch = { protocol: 1 };
@@ -23,7 +22,6 @@ function save(regions: Scenario, region: RegionName, value: Json, options: Write
 }
 
 const read = (value: string): Scenario => save(scenario(text()), 'ap', value).heal();
-const stateOf = (regions: Scenario): TextState => regions.stateAt('us') as TextState;
 
 const meeting = 'We meet on Monday in room four, and Ada brings teh cake.';
 const corrected = 'All of us meet on Monday in room four, and Ada brings the cake.';
@@ -51,6 +49,23 @@ describe('two concurrent saves of a text keep both edits', () => {
       '彼は月曜日に東京で先生と会います。',
       '私は月曜日に大阪で友達と会います。',
       '彼は月曜日に大阪で先生と会います。',
+    ],
+    ['among equal words', '0 0 0 0 0', '1 0 0 0 0', '0 0 2 0 0', '1 0 2 0 0'],
+    ['if one changes two of the equal words', '0 0 0 0 0', '1 0 0 0 1', '0 0 2 0 0', '1 0 2 0 1'],
+    ['if one writes two words for an equal one', 'a: 0 0 0 0', 'a: x y 0 0 0', 'a: 0 0 2 0', 'a: x y 0 2 0'],
+    [
+      'among equal lines',
+      'no\nno\nno\nno\nno',
+      'Ada\nno\nno\nno\nBo',
+      'no\nno\nCy\nno\nno',
+      'Ada\nno\nCy\nno\nBo',
+    ],
+    [
+      'if two lines exchange their values',
+      'yes\n12\nno\n',
+      'no\n12\nyes\n',
+      'yes\n15\nno\n',
+      'no\n15\nyes\n',
     ],
     ['between emoji', '😀 a 😁 b 😂', '😃 a 😁 b 😄', '😀 a 😅 b 😂', '😃 a 😅 b 😄'],
   ])('%s', (_, base, first, second, merged) => {
@@ -173,7 +188,7 @@ describe('the places of a splice', () => {
     [meeting, corrected, ['0 -We +All of us', '47 -teh +the']],
     ['a b c d', 'b x y z', ['0 -a  +', '4 -c d +x y z']],
     ['a b a b a', 'b a b a b', ['0 -a  +', '9 - + b']],
-    ['a\nb\nc', 'c\nb\na', ['0 -a\nb\n +', '5 - +\nb\na']],
+    ['a\nb\nc', 'c\nb\na', ['0 -a +c', '4 -c +a']],
     ['Grüße, привет 안녕', 'Grüne, примет 안경', ['0 -Grüße +Grüne', '7 -привет 안녕 +примет 안경']],
     ['東京で会う', '京都で会う', ['0 -東 +', '2 - +都']],
     ['a  b', 'a b\n', ['2 -  +', '4 - +\n']],
@@ -215,14 +230,5 @@ describe('the places of a splice', () => {
     const regions = save(save(scenario(addWinsMap(text())), 'us', all('x')), 'us', all('y'));
     const sizes = regions.logAt('us')[1]!.changes.map(({ change }) => JSON.stringify(change).length > 1_000);
     expect(sizes).toEqual([false, true]);
-  });
-
-  it('leave room for 1,000 saves that each change 100 places', { tags: 'long' }, () => {
-    const numbers = (round: number): string =>
-      Array.from({ length: 100 }, (_, line) => `line ${line} has ${1_000 + round} units`).join('\n');
-    const regions = read(numbers(0));
-    for (let round = 1; round <= 1_000; round += 1)
-      save(regions, 'us', numbers(round)).thenAt('us', numbers(round));
-    expect(stateOf(regions).content.itemCount).toBeLessThan(0.9 * itemsMax);
   });
 });

@@ -87,6 +87,20 @@ interface Token {
   readonly end: number;
 }
 
+/** An unchanged token in the old and in the new text. */
+type Pair = readonly [old: Token, kept: Token];
+
+function equalInPlace(a: readonly Token[], b: readonly Token[]): readonly Pair[] {
+  const pairs: Pair[] = [];
+  for (const [at, old] of a.entries()) if (old.code === b[at]?.code) pairs.push([old, b[at]]);
+  return pairs;
+}
+
+function sharedWith(tokens: readonly Token[], others: readonly Token[]): readonly Token[] {
+  const codes = new Set(others.map(({ code }) => code));
+  return tokens.filter(({ code }) => codes.has(code));
+}
+
 /** The library can only be stopped by an exception. */
 const outOfSteps = new Error('the comparison has no steps left');
 
@@ -110,18 +124,12 @@ class Comparison {
       if (removed !== insert) places.push(trimmed(place.index + start, removed, insert));
     };
     try {
-      const [a, b] = this.sharedTokens(from, to, pattern);
-      const isEqual = (i: number, j: number): boolean => {
-        this.count(1);
-        return (a[i] as Token).code === (b[j] as Token).code;
-      };
-      diffSequences(a.length, b.length, isEqual, (count, i, j) => {
-        for (let at = 0; at < count; at += 1) {
-          const [old, kept] = [a[i + at] as Token, b[j + at] as Token];
-          addGap(old.start, kept.start);
-          [start, newStart] = [old.end, kept.end];
-        }
-      });
+      const codes = new Map<string, number>();
+      const tokensOf = (text: string): readonly Token[] => this.tokensOf(text, pattern, codes);
+      for (const [old, kept] of this.unchangedTokens(tokensOf(from), tokensOf(to))) {
+        addGap(old.start, kept.start);
+        [start, newStart] = [old.end, kept.end];
+      }
     } catch (error) {
       if (error === outOfSteps) return undefined;
       throw error;
@@ -130,25 +138,49 @@ class Comparison {
     return places;
   }
 
+  private tokensOf(text: string, pattern: RegExp, codes: Map<string, number>): readonly Token[] {
+    const tokens: Token[] = [];
+    for (const { 0: token, index: start } of text.matchAll(pattern)) {
+      this.count(stepsPer.token);
+      tokens.push({ code: getOrPut(codes, token, () => codes.size), start, end: start + token.length });
+    }
+    return tokens;
+  }
+
   /**
-   * The tokens of two strings, without those that only one has. Myers takes quadratic time in the number of
-   * differences, and most of them are such tokens.
+   * Repeated tokens allow several longest results. This prefers the one in which tokens keep their distance
+   * from an end. So "0 0 0" to "1 0 0" replaces the first 0, and does not delete the last.
    */
-  private sharedTokens(from: string, to: string, pattern: RegExp): readonly [Token[], Token[]] {
-    const codes = new Map<string, number>();
-    const tokensOf = (text: string, codeOf: (token: string) => number | undefined): Token[] => {
-      const tokens: Token[] = [];
-      for (const { 0: token, index: start } of text.matchAll(pattern)) {
-        this.count(stepsPer.token);
-        const code = codeOf(token);
-        if (code !== undefined) tokens.push({ code, start, end: start + token.length });
-      }
-      return tokens;
+  private unchangedTokens(a: readonly Token[], b: readonly Token[]): readonly Pair[] {
+    const shorter = Math.min(a.length, b.length);
+    let [head, tail] = [0, 0];
+    while (head < shorter && a[head]?.code === b[head]?.code) head += 1;
+    while (head + tail < shorter && a.at(-1 - tail)?.code === b.at(-1 - tail)?.code) tail += 1;
+    const [restA, restB] = [a.slice(head, a.length - tail), b.slice(head, b.length - tail)];
+    const longest = this.longestCommon(restA, restB);
+    const inPlace = restA.length === restB.length ? equalInPlace(restA, restB) : [];
+    return [
+      ...equalInPlace(a.slice(0, head), b),
+      ...(inPlace.length === longest.length ? inPlace : longest),
+      ...equalInPlace(a.slice(a.length - tail), b.slice(b.length - tail)),
+    ];
+  }
+
+  /**
+   * Myers takes quadratic time in the number of differences. Most of them are tokens that only one side has,
+   * so it does not get those.
+   */
+  private longestCommon(allA: readonly Token[], allB: readonly Token[]): readonly Pair[] {
+    const [a, b] = [sharedWith(allA, allB), sharedWith(allB, allA)];
+    const pairs: Pair[] = [];
+    const isEqual = (i: number, j: number): boolean => {
+      this.count(1);
+      return (a[i] as Token).code === (b[j] as Token).code;
     };
-    const a = tokensOf(from, (token) => getOrPut(codes, token, () => codes.size));
-    const b = tokensOf(to, (token) => codes.get(token));
-    const shared = new Set(b.map(({ code }) => code));
-    return [a.filter(({ code }) => shared.has(code)), b];
+    diffSequences(a.length, b.length, isEqual, (count, i, j) => {
+      for (let at = 0; at < count; at += 1) pairs.push([a[i + at] as Token, b[j + at] as Token]);
+    });
+    return pairs;
   }
 
   private count(steps: number): void {
