@@ -65,7 +65,7 @@ export interface ShardActors {
    * certain. What the actor wrote after that is lost.
    */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
-  /** Absent in a database that has joined with protocol version 1, until the switch. */
+  /** A process of protocol version 1 drops it. It is then computed again after the switch. */
   readonly sharing?: Sharing | undefined;
 }
 

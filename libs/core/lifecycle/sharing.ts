@@ -55,3 +55,9 @@ export function proposeSharing(
     ? actors
     : { ...actors, sharing: { regions, isAgreed: false } };
 }
+
+/** `undefined` until the regions agree, and from the moment at which one of the list has left. */
+export function agreedRegions(shard: StoredShard, settings: Settings): readonly string[] | undefined {
+  const sharing = sharingOf(proposeSharing(shard, settings, []), settings);
+  return sharing?.isAgreed ? sharing.regions : undefined;
+}

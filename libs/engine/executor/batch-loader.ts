@@ -25,7 +25,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
-import { sharingOf } from '@atoll/core/lifecycle/sharing.js';
+import { agreedRegions } from '@atoll/core/lifecycle/sharing.js';
 import { missingDependency } from '@atoll/core/sessions/dependencies.js';
 import { appliedAttempts, duplicatesAmong } from '../batch/batch-mutations.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
@@ -212,11 +212,8 @@ export class BatchLoader {
         return known && (shard.actors.replacementRecords.get(region)?.actor ?? known);
       },
       mayRevoke: (region) => mayRevoke(shard, region, this.context),
-      sharingRegions: () => {
-        const { allRegions } = this.context;
-        const sharing = sharingOf(shard.actors, { region: log.identity.region, allRegions });
-        return sharing?.isAgreed ? sharing.regions : undefined;
-      },
+      sharingRegions: () =>
+        agreedRegions(shard, { region: log.identity.region, allRegions: this.context.allRegions }),
       lastSeqs: shard.actors.lastSeqs,
       stable: knowledge.stableVector(shard.shard),
       mutationHorizonMillis: this.parts.mutationHorizon.millis,

@@ -132,6 +132,19 @@ describe('a bounded counter', () => {
     await create('us', add(30), other);
     await send('us', { field: 'seats', op: 'spend', by: 30 }, other);
   });
+
+  it('gives no share to a region whose removal has just finished', async () => {
+    await world.run(world.guarded('ap').stop());
+    await world.clock.advance(15_000);
+    const removals = ['us', 'eu'].map((region) =>
+      world.region(region).removalAdmin.remove('ap', { apply: true, waitMillis: 15_000 }),
+    );
+    const isRemoved = () => world.databases.get('us')!.shard(0).actors.removed.get('ap')?.isComplete === true;
+    await world.clock.until(isRemoved, 'ap is removed');
+    await create('us', add(40));
+    await world.run(Promise.all(removals));
+    expect(await countAccepted('us')).toBe(40);
+  });
 });
 
 describe('while a region joins', () => {
