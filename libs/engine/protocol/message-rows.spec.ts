@@ -57,7 +57,11 @@ describe('each row of the table checks the sender and its version', () => {
         await outcomeOf(request, sender, named),
       );
     const isInternal = onlyInsideRegion.includes(request.kind);
-    expect(await outcomeOf(request, 'newer')).toMatch(/^unavailable: .*newer has protocol version 101/);
+    // Its response tells a region of the switch.
+    const isForAnyVersion = request.kind === 'database';
+    expect(await outcomeOf(request, 'newer')).toMatch(
+      isForAnyVersion ? /^database$/ : /^unavailable: .*newer has protocol version 101/,
+    );
     expect(await isDenied('closed')).toBe(!openToAnyRegion.includes(request.kind));
     expect(await isDenied('ap', 'eu')).toBe(isInternal || namingTheirSender.includes(request.kind));
     expect(await isDenied('eu')).toBe(isInternal);
