@@ -26,8 +26,9 @@ const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft
 // A value is invalid, or another request has created the card. So no attempt of this request adds one.
 const cannotBeCreated = (error: unknown) =>
   error instanceof AtollError && (error.code === 'invalid_value' || error.code === 'precondition_failed');
+// Without `ifExists`, the change would create half a card in a region that has not received it yet.
 const toggle = (session: Session<Boards>, id: string, toggles: number) =>
-  session.card.update(id, { toggles: { raise: toggles } });
+  session.card.update(id, { toggles: { raise: toggles } }, { ifExists: true });
 
 /**
  * The actions that browsers cannot do by themselves: all that changes the quota, erasing, and reading
