@@ -34,7 +34,7 @@ describe('a request to the shop is safe to repeat', () => {
       setUp: () => fillCart(-1),
       request: (key) => post(`${services.shopUrl}/carts/42/lines`, key, { sku: 'tea', quantity: 1 }),
     });
-    expect(writes).toHaveLength(2);
+    expect(writes).toHaveLength(1);
   });
 
   it('when it checks out, with a call over gRPC', async () => {
