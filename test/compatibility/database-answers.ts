@@ -58,7 +58,14 @@ async function send({ base, url, process, published }: Database, question: strin
     );
   const [, path = '', body = null] = /^(\S+)(?: (.*))?$/.exec(rest) ?? [];
   const headers = { 'atoll-consistency': 'eventual', ...(body && { 'content-type': 'application/json' }) };
-  return (await fetch(base + path, { method, headers, body })).json();
+  const sent = body && path === '/v1/batch' ? asRestore(body) : body;
+  return (await fetch(base + path, { method, headers, body: sent })).json();
+}
+
+/** The batch also writes deleted entities, and only a restore brings back those whose delete wins. */
+function asRestore(batch: string): string {
+  const { changes } = JSON.parse(batch) as { readonly changes: readonly object[] };
+  return JSON.stringify({ changes: changes.map((change) => ({ ...change, restoring: true })) });
 }
 
 async function ask(database: Database, question: string): Promise<unknown> {

@@ -79,8 +79,11 @@ async function writeAndVerify(
 ): Promise<void> {
   const spend = { field: 'units', op: 'spend', by: 1 };
   for (const region of [us, eu]) {
-    for (const name of names)
-      await region.commands.handle(update(name, entityOf(name).type === 'stock' ? spend : like), wait);
+    for (const name of names) {
+      const command = update(name, entityOf(name).type === 'stock' ? spend : like);
+      // Some of these entities are deleted or erased.
+      await region.commands.handle({ ...command, isRestoring: true }, wait);
+    }
     expect((await region.queries.query('item', { ...byTag, limit: 10 }, wait)).outcomes).toHaveLength(2);
   }
   await converge();
