@@ -202,8 +202,11 @@ export class DamagedRegions {
     return earlier.set('cart/added', earlier.get('cart/stamped')!);
   }
 
-  /** Retries the command until it is acknowledged. */
-  /** @returns the leader that decided it, if the type is strong */
+  /**
+   * Retries the command until it is acknowledged.
+   *
+   * @returns the leader that decided it, if the type is strong
+   */
   private async write(
     region: string,
     entity: EntityRef,
@@ -221,9 +224,10 @@ export class DamagedRegions {
     return leader;
   }
 
+  /** As a restore, because an entity of the run may be deleted or erased. */
   private send(region: string, update: Omit<Command, 'kind'>) {
     return request(this.world, region, (service) =>
-      service.commands.handle({ ...update, kind: 'update' }, { maxWaitMillis: 1_000 }),
+      service.commands.handle({ ...update, kind: 'update', isRestoring: true }, { maxWaitMillis: 1_000 }),
     );
   }
 
