@@ -225,7 +225,7 @@ function checkLastingDelete(
 ): RejectedCommand | undefined {
   const cause = findLastingDelete(type, state);
   if (cause === undefined || ifMatch !== undefined || conditions?.seen !== undefined) return undefined;
-  const detail = `This ${type.name} was ${cause}, and an update does not bring it back. To bring it back, use create (If-None-Match: *), set restoring, or send the version of its tombstone as If-Match (ifUnchanged).`;
+  const detail = `This ${type.name} was ${cause}, and an update does not bring it back. To bring it back, use create (If-None-Match: *, --create), set restoring, or read it and send that version as If-Match (ifUnchanged, --if-match).`;
   return { kind: 'rejected', code: 'precondition_failed', path: pathOfLastingDelete, detail };
 }
 
