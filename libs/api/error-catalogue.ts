@@ -227,7 +227,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'NOT_FOUND',
     title: 'No such write',
     meaning:
-      'This region stores no write with this mutation id. The write was never accepted, has not arrived here yet, or is older than the retention period.',
+      'This region stores no write with this mutation id or write number. The write was never accepted, has not arrived here yet, or is older than the retention period.',
     whatToDo: 'Use the region that accepted the write, or send the write again with the same mutation id.',
   },
   barrier_not_found: {
@@ -242,9 +242,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'ALREADY_EXISTS',
     title: 'The mutation id was used for another command',
     meaning:
-      'A write with this mutation id (`Idempotency-Key`) and different content is already stored. The client also reports it for a delete that an earlier attempt of the request has stored, if the retry has written that entity again.',
+      'A write with this mutation id (`Idempotency-Key`) and different content is already stored. Or another write has its write number (`Idempotency-Numbers`), and `holder` has the `mutationId`, `type` and `id` of that write. The client also reports it for a delete that an earlier attempt of the request has stored, if the retry has written that entity again.',
     whatToDo:
       'Use a new mutation id for each write, and the same one only for its retries. Repeat such a delete in a new request.',
+    properties: ['holder'],
   },
   mutation_expired: {
     httpStatus: 410,

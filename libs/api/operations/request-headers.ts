@@ -7,6 +7,11 @@ export const requestHeaders = {
       'Mutation id of the command, preferably `<region>.<uuid version 7>`. A retry with the same id returns the result of the first attempt. While regions are disconnected, a retry in another region is stored as a second event, and only one of the two takes effect. An id of another form also works in every region, but after the retention period a retry with it is executed as a new command',
     example: 'us.019a4f2e-7c00-7d3a-9b1e-0242ac120002',
   },
+  'Idempotency-Numbers': {
+    description:
+      'The place of the write among the writes of one request to your service: 22 characters of base64url that identify that request, a colon, and a number. A batch has one number for each change, separated by commas, and empty for a change without one. If another write has the number, this one fails with `mutation_reused`, and `holder` names the other write',
+    example: '3q2-7wAAQACAAAAAAAAAAA:1',
+  },
   'Atoll-Session': {
     description:
       'Session token of the last response: the request sees everything that the token covers. Several tokens can be joined with commas',

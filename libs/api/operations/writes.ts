@@ -328,6 +328,7 @@ const writeErrors: readonly ErrorCode[] = [
 
 const writeHeaders: readonly RequestHeaderName[] = [
   'Idempotency-Key',
+  'Idempotency-Numbers',
   'If-Match',
   'If-None-Match',
   'Atoll-Conditions',
@@ -384,7 +385,14 @@ export const writeOperations = {
     body: batchRequest,
     bodyBytesMax: batchBodyBytesMax,
     response: batch,
-    headers: ['Atoll-Session', 'Atoll-Consistency', 'Atoll-Acks', 'Atoll-Max-Wait', 'Atoll-User'],
+    headers: [
+      'Idempotency-Numbers',
+      'Atoll-Session',
+      'Atoll-Consistency',
+      'Atoll-Acks',
+      'Atoll-Max-Wait',
+      'Atoll-User',
+    ],
   },
   DryRun: {
     route: 'POST /v1/dry-run',
@@ -407,6 +415,7 @@ export const writeOperations = {
     response: transaction,
     headers: [
       'Idempotency-Key',
+      'Idempotency-Numbers',
       'Atoll-Session',
       'Atoll-Consistency',
       'Atoll-Acks',
@@ -419,7 +428,7 @@ export const writeOperations = {
     route: 'GET /v1/writes/:mutationId',
     tag: 'writes',
     summary:
-      'State of a write in this region, by its mutation id; the roles observe and admin see the writes of all tokens',
+      'State of a write in this region, by its mutation id or its write number; the roles observe and admin see the writes of all tokens',
     role: 'read',
     permission: { needs: 'read', on: 'items' },
     path: z.strictObject({ mutationId: writeId }),

@@ -23,9 +23,11 @@ export class BatchData {
   readonly expectedEvents = new Set<Event>();
   /**
    * Mutation ids of commands that were not looked up. They have no record in this shard, but may have one in
-   * another shard.
+   * another shard. Also the record ids of write numbers, which another shard may take before the commit.
    */
   readonly idsAssumedNew = new Set<string>();
+  /** The loaded records of write numbers that have no holder any more (`findOrphans`). */
+  readonly orphans = new Set<MutationRow>();
   private readonly entities = new Map<string, CachedEntity | undefined>();
   private readonly mutationRows = new Map<string, readonly MutationRow[]>();
   private readonly events = new Map<string, Event>();

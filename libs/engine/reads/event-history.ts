@@ -10,6 +10,8 @@ import type { OwnedShards } from '../executor/owned-shards.js';
 import type { EventLog } from '../ports/event-log.js';
 import type { ErasureRow } from '../ports/stores/erasure-store.js';
 import type { ArrivalPage } from '../ports/stores/event-store.js';
+import { isWriteNumber } from '@atoll/core/events/write-number.js';
+import { findOrphans, holderIdOf, recordIdOf } from '../batch/write-numbers.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import type { ShardStore, UnappliedRow } from '../ports/stores/shard-store.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
@@ -188,9 +190,23 @@ export class EventHistory {
   /**
    * The state of a command, for clients that lost the response; `undefined` for an unknown command.
    *
+   * @param id the mutation id of the command, or its write number
    * @param caller the access token that sent the command. Absent: any
    */
-  async writeStatus(mutationId: string, caller?: string): Promise<WriteStatus | undefined> {
+  async writeStatus(id: string, caller?: string): Promise<WriteStatus | undefined> {
+    const holder = isWriteNumber(id) ? await this.holderOf(id, caller) : undefined;
+    return holder ? this.statusOf(holderIdOf(holder), holder.caller) : this.statusOf(id, caller);
+  }
+
+  private async holderOf(writeNumber: string, caller: string | undefined): Promise<MutationRow | undefined> {
+    const { entities } = this.context.log;
+    const { mutations } = await entities.readForBatch({ entities: [], mutations: [recordIdOf(writeNumber)] });
+    const rows = mutations.filter((row) => caller === undefined || row.caller === caller);
+    const orphans = await findOrphans(entities, rows);
+    return rows.find((row) => !orphans.includes(row));
+  }
+
+  private async statusOf(mutationId: string, caller: string | undefined): Promise<WriteStatus | undefined> {
     const { mutations } = await this.context.log.entities.readForBatch({
       entities: [],
       mutations: [mutationId],

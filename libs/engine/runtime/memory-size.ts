@@ -114,7 +114,12 @@ export function memoryOfEvent(event: Event): number {
   bytes += memoryOf(options) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
   bytes += memoryOf(event.domainEvent) + memoryOf(event.metadata) + memoryOf(event.carried);
   return (
-    bytes + memoryOf(event.trace) + memoryOf(event.note) + memoryOf(event.user) + memoryOf(event.resultShare)
+    bytes +
+    memoryOf(event.trace) +
+    memoryOf(event.note) +
+    memoryOf(event.user) +
+    memoryOf(event.resultShare) +
+    memoryOf(event.writeNumber)
   );
 }
 

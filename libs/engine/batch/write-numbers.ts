@@ -1,0 +1,61 @@
+/**
+ * A retry of a request may make another write than its first attempt did, for example with a new random id.
+ * Its mutation id then differs too. So a client also numbers the writes of a request, and a region gives each
+ * number to one command only, its holder (PROTOCOL §5).
+ *
+ * The record of a number is a second mutation record of the holder's first event. So it has the same
+ * uniqueness in the database, and expires at the same time. Its `digest` is the mutation id of the holder.
+ */
+import { sameDot } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { EntityStore } from '../ports/stores/entity-store.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
+import type { RejectedDecision } from './batch-result.js';
+
+/** The id of the record of a write number. A mutation id has no spaces, so the two never collide. */
+export function recordIdOf(writeNumber: string): string {
+  return `number ${writeNumber}`;
+}
+
+/** @param record the mutation record of the event that has the number */
+export function recordOfNumber(writeNumber: string, record: MutationRow): MutationRow {
+  const { id, caller, entity, shard, dot, groupIndex, createdMillis } = record;
+  return { id: recordIdOf(writeNumber), digest: id, caller, entity, shard, dot, groupIndex, createdMillis };
+}
+
+export function holderIdOf(ofNumber: MutationRow): string {
+  return ofNumber.digest;
+}
+
+/** Whether two records belong to the same event. */
+export function isSameEvent(a: MutationRow, b: MutationRow): boolean {
+  return a.shard === b.shard && sameDot(a.dot, b.dot);
+}
+
+/**
+ * Finds the records of numbers whose holder has lost its own record. They hold nothing. A process of version
+ * 0.1 leaves such an orphan when it discards an event, and expiry can delete the two records at different
+ * times.
+ *
+ * @throws LogUnavailable
+ */
+export async function findOrphans(
+  store: EntityStore,
+  ofNumbers: readonly MutationRow[],
+): Promise<readonly MutationRow[]> {
+  if (ofNumbers.length === 0) return [];
+  const { mutations } = await store.readForBatch({ entities: [], mutations: ofNumbers.map(holderIdOf) });
+  const records = Map.groupBy(mutations, ({ id }) => id);
+  return ofNumbers.filter((row) => !records.get(holderIdOf(row))?.some((own) => isSameEvent(own, row)));
+}
+
+/** The outcome of a command whose number has this record. */
+export function rejectTakenNumber(ofNumber: MutationRow): RejectedDecision {
+  const { type, id } = ofNumber.entity;
+  const detail = `an earlier attempt of this request has stored another write in the place of this one, to ${type}/${id}; a retry must make the same writes as the first attempt`;
+  const holder = { mutationId: holderIdOf(ofNumber), type, id };
+  return {
+    kind: 'rejected',
+    error: new OperatingError('mutation_reused', detail, { properties: { holder } }),
+  };
+}
