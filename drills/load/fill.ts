@@ -33,7 +33,6 @@ export async function fill(
           update: { coupon: 'spring' },
         })),
       );
-      for (const outcome of outcomes) if (!outcome.ok) throw outcome.error;
       done += outcomes.length;
       reportDone();
     }

@@ -12,7 +12,7 @@ export {
 export { newMutationId } from './mutation-id.js';
 export { topicOf, type PublishedEvent } from './published-event.js';
 export type { RetryableRequest } from './request-ids.js';
-export type { BatchOutcome } from './session/batch.js';
+export { BatchFailed, type BatchOutcome } from './session/batch.js';
 export { callHttp, type CallingSession, type HttpCallOptions } from './session/call-service.js';
 export type { Written, WrittenValue } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';

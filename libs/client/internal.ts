@@ -32,11 +32,10 @@ export type { RegionClient } from './region-client.js';
 export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';
 export {
   SessionContext,
-  userIdOf,
   type ClientContext,
   type InternalSessionOptions,
-  type Sender,
 } from './session/session-context.js';
+export { userIdOf, type Sender } from './session/session-sender.js';
 export type { SharedFeeds } from './feeds/shared-feeds.js';
 export { callService, callTimeoutMillis, type ServiceResponse } from './session/call-service.js';
 export { sessionContextOf } from './session/session.js';

@@ -7,12 +7,8 @@ const warned = new Set<string>();
 
 /** Emits a process warning that names the calling line of the application, once for each such line. */
 export function warnOncePerCallSite(code: string, message: string): void {
-  if (warned.size < warningsMax) warnOnceAt(findCallSite(), code, message);
-}
-
-/** For a caller that decides after an `await`, when the stack may no longer have the call site. */
-export function warnOnceAt(site: string | undefined, code: string, message: string): void {
   if (warned.size === warningsMax) return;
+  const site = findCallSite();
   // An application that is bundled with the client has no file of its own.
   const key = `${code} ${site ?? message}`;
   if (warned.has(key)) return;
@@ -23,7 +19,7 @@ export function warnOnceAt(site: string | undefined, code: string, message: stri
 /**
  * `file:line:column` of the innermost frame that belongs neither to the client, nor to Node or a dependency.
  */
-export function findCallSite(): string | undefined {
+function findCallSite(): string | undefined {
   const { stackTraceLimit } = Error;
   // `Reflect.set` does not throw if `Error` is frozen.
   Reflect.set(Error, 'stackTraceLimit', framesMax);

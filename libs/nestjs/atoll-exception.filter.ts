@@ -4,7 +4,14 @@ import { Catch, Inject, Logger, type ArgumentsHost, type ExceptionFilter } from 
 import { HttpAdapterHost } from '@nestjs/core';
 import { throwError, type Observable } from 'rxjs';
 import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/error-catalogue.js';
-import { AtollError, NoResponse, OutcomeUnknown, RequestRejected, ValueTaken } from '@atoll/client';
+import {
+  AtollError,
+  BatchFailed,
+  NoResponse,
+  OutcomeUnknown,
+  RequestRejected,
+  ValueTaken,
+} from '@atoll/client';
 import { emptyMetadata, grpcCallOf } from './grpc-server-call.js';
 
 /** An outage or bad input can fail every request. Each kind of warning is logged once in this interval. */
@@ -57,9 +64,11 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
 
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
-  catch(error: AtollError, context: ArgumentsHost): Observable<never> | void {
+  catch(thrown: AtollError, context: ArgumentsHost): Observable<never> | void {
     // Without a result, Nest handles the error as it handles any other.
     if (!isMapped(context)) return;
+    // The message of a batch has advice for developers.
+    const error = thrown instanceof BatchFailed ? thrown.cause : thrown;
     const { retryable, requestId } = error;
     const { httpStatus, grpcStatus } = statusOf(error);
     const isOwnFault = ownFaults.has(error.code);

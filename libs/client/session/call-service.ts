@@ -119,9 +119,8 @@ export async function callService<T extends ServiceResponse>(
   session: CallingSession,
   { purpose, content, rejections, send }: ServiceCall<T>,
 ): Promise<T> {
-  const context = sessionContextOf(session);
-  const { steps, canBeRetried } = context;
-  const text = canBeRetried ? comparableText(content) : '';
+  const { steps, sender, calls } = sessionContextOf(session);
+  const text = sender.canBeRetried ? comparableText(content) : '';
   const call = async (): Promise<T> => {
     const headers = session.headersFor(purpose);
     try {
@@ -135,5 +134,5 @@ export async function callService<T extends ServiceResponse>(
       throw new OutcomeUnknown(purpose, cause);
     }
   };
-  return steps.run({ changed: ['call', String(purpose)], content: text }, () => context.runCall(call));
+  return steps.run({ kind: 'call', purpose: String(purpose), content: text }, () => calls.runCall(call));
 }

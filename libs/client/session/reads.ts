@@ -169,7 +169,7 @@ export async function readEntities<E>(
   const reads: Read<E>[] = [];
   // The region explains what is wrong with another value than an array.
   for (const some of Array.isArray(ids) ? chunksOf(ids, getManyIdsMax) : [ids]) {
-    const { result, syncing } = await context.send(type, options, async (region, call) => ({
+    const { result, syncing } = await context.read(type, options, async (region, call) => ({
       ...(await region.readMany(type, some, { ...call, select })),
       region: region.region,
     }));
@@ -194,7 +194,7 @@ export async function readInSession<T>(
   read: (region: RegionClient, call: CallOptions) => Promise<T>,
   idsOf: (result: T) => readonly string[],
 ): Promise<{ readonly result: T; readonly source: Source }> {
-  const { result: response, syncing } = await context.send(type, options, async (region, call) => {
+  const { result: response, syncing } = await context.read(type, options, async (region, call) => {
     const result = await read(region, call);
     const ids = options.consistency === 'eventual' ? [] : [...new Set(idsOf(result))];
     let { session } = call;

@@ -11,8 +11,6 @@ export async function retryWork<T>(
   work: () => Promise<T>,
   options: { readonly attempts?: number } = {},
 ): Promise<T> {
-  // A second run of the work would add its writes to the transaction again.
-  context.rejectInsideTransaction();
   const { clock } = context.failover;
   checkText('purpose', purpose);
   if (typeof work !== 'function')
@@ -25,5 +23,5 @@ export async function retryWork<T>(
     await sleep(clock, backoffMillis(failedRuns, undefined, clock.fraction()));
     return true;
   };
-  return context.steps.run({ changed: ['retry', purpose], content: '' }, () => work(), shouldRepeat);
+  return context.steps.run({ kind: 'retry', purpose, content: '' }, () => work(), shouldRepeat);
 }

@@ -1,5 +1,5 @@
 import type { Atoll, EntitySchema, EntityValue, OperationOf } from '@atoll/schema';
-import { batch, type BatchOutcome } from './batch.js';
+import { batch, type BatchOptions, type BatchOutcome } from './batch.js';
 import { checkText } from './check-arguments.js';
 import {
   transact,
@@ -126,14 +126,21 @@ interface SessionApi<S> {
    * effect once. Changes of one entity keep their order, and need one request each. After a `retryable`
    * error, the changes that still wait for their request are not sent, and fail with `unavailable`.
    *
-   * @returns one outcome per change, in the same order. The error of a change is not thrown
+   * @returns one outcome per change, in the same order
+   * @throws BatchFailed if a change has failed. With an idempotency key, the same batch after that error is
+   *   its retry, and the changes that had succeeded count once
    * @throws AtollError `invalid_request` for an object without operators, before anything is sent
    */
-  batch(changes: readonly BatchChange<S>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
+  batch(
+    changes: readonly BatchChange<S>[],
+    options?: WaitOptions & { readonly settled?: false },
+  ): Promise<readonly Extract<BatchOutcome, { readonly ok: true }>[]>;
+  /** With `settled: true`, the errors of the changes are returned in their outcomes, and not thrown. */
+  batch(changes: readonly BatchChange<S>[], options: BatchOptions): Promise<readonly BatchOutcome[]>;
   /**
    * Runs a function as a serializable transaction over up to 100 entities of strong types with one partition
    * key. If an entity that it has read through `tx` changes before the commit, the function runs again. So it
-   * must have no other effects, and a write through the session inside it fails.
+   * must have no other effects. Inside it, a write or a read of a strong type through the session fails.
    *
    * A retried request gets the result of the run that has written, whatever the function decides now. A run
    * that throws or writes nothing is checked too, but stores nothing, so its retry decides again.
@@ -256,11 +263,12 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     get token() {
       return context.tokens.all;
     },
-    newId: (purpose = '') => context.newId(checkedIdPurpose(purpose)),
+    newId: (purpose = '') => context.steps.nextEntityId(checkedIdPurpose(purpose)),
     headersFor: (purpose) => context.headersFor(purpose),
-    addToken: (token, sent) => context.header.add(String(token ?? ''), sent?.['atoll-session']),
+    addToken: (token, sent) => context.calls.header.add(String(token ?? ''), sent?.['atoll-session']),
     entities: (type) => entitiesOf(type) as never,
-    batch: (changes, waits) => traced('batch', () => batch(context, changes, waits)),
+    batch: (changes: readonly AnyChange[], waits?: BatchOptions) =>
+      traced('batch', () => batch(context, changes, waits)) as never,
     transact: (...given: unknown[]) => traced('transact', () => transactInAnyForm(context, given)) as never,
     unique: (unique) =>
       traceMethods(new UniqueValues(context, unique), uniqueCalls, {

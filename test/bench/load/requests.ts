@@ -92,7 +92,10 @@ export function openRequests({ region, http, grpc, documents }: RequestSettings,
     'client write': ({ ids: [id] }) => outcomeOfCall(atoll.session().document.change(id, setBody())),
     'client batch of reads': ({ ids }) => outcomeOfCall(atoll.session().document.readMany(ids), ids.length),
     'client batch of writes': async ({ ids }) => {
-      const outcomes = await atoll.session().batch(ids.map((id) => ({ type, id, change: setBody() })));
+      const outcomes = await atoll.session().batch(
+        ids.map((id) => ({ type, id, change: setBody() })),
+        { settled: true },
+      );
       return outcomeOf(outcomes.map((outcome) => (outcome.ok ? undefined : outcome.error.code)));
     },
   } satisfies Readonly<Record<string, (input: RequestInput) => Promise<Outcome>>>;

@@ -312,7 +312,7 @@ export class FollowedQuery<E> implements LiveList<E> {
     const { context, type, control } = this;
     const page = { limit: Math.min(pageSizeMax, size), ...(after !== undefined && { after }) };
     const send = () =>
-      context.send(type, { onlyRegion, isRetriedByCaller: control !== undefined }, (region, call) =>
+      context.read(type, { onlyRegion, isRetriedByCaller: control !== undefined }, (region, call) =>
         this.request(region, call, page, cancel),
       );
     return control ? control.inTurn(send) : send();

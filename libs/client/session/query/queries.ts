@@ -111,7 +111,7 @@ export async function queryIndex<E>(
   const isFiltered = Object.keys(checkedOptions(filter)).length > 0;
   const query = { ...options, index, after: after ?? undefined, ...(isFiltered && { filter }) };
   const send: Send = (request) =>
-    context.send(type, { consistency, maxWaitMillis }, (region, call) =>
+    context.read(type, { consistency, maxWaitMillis }, (region, call) =>
       sendQuery(region, type, request, call),
     );
   if (offset !== 0 || isFiltered || partsOf(query).length > 1)

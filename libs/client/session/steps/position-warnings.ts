@@ -1,18 +1,8 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionChange } from '@atoll/api/types.js';
 import { digestOf } from '../../request-ids.js';
 import { warnOncePerCallSite } from '../../warn-once.js';
 import { innermostOf } from '../operations-of.js';
-
-/** One execution of the work of `retry`, `take` and similar calls. */
-interface Run {
-  readonly request: object;
-  /** What the run and those around it are for, without their counts. */
-  readonly path: string;
-  readonly parent: Run | undefined;
-  hasFailed: boolean;
-  hasEnded: boolean;
-}
+import type { Run, Runs } from './runs.js';
 
 /**
  * Two such operations with equal arguments have twice the effect of one. So a region cannot notice that one
@@ -33,8 +23,6 @@ const examples = {
 };
 const guide = 'See "Handlers that are safe to repeat" in docs/guides/writing.md.';
 
-/** The runs around the calling code, innermost first. */
-const runs = new AsyncLocalStorage<readonly Run[]>();
 /**
  * The sessions of a request share their uses: a list of one deployment can decide the calls of `newId` in
  * another.
@@ -52,12 +40,9 @@ export class PositionWarnings {
   /** What the request has done, each with the run that did it. */
   private readonly uses: Map<string, Run | undefined>;
 
-  constructor(
-    private readonly request: object,
-    private readonly deployment = '',
-  ) {
-    this.uses = usesOfRequests.get(request) ?? new Map<string, Run | undefined>();
-    usesOfRequests.set(request, this.uses);
+  constructor(private readonly runs: Runs) {
+    this.uses = usesOfRequests.get(runs.request) ?? new Map<string, Run | undefined>();
+    usesOfRequests.set(runs.request, this.uses);
   }
 
   /**
@@ -93,8 +78,8 @@ export class PositionWarnings {
   }
 
   /**
-   * @param names the partition key and purpose. Empty inside `within`, whose run has the purpose
-   * @returns a function to call if the call fails. It is not needed inside `within`
+   * @param names the partition key and purpose. Empty inside a run, which has the purpose
+   * @returns a function to call if the call fails. It is not needed inside a run
    */
   checkCall(method: keyof typeof examples, ...names: readonly string[]): () => void {
     const use = this.useOf([method, ...names]);
@@ -125,45 +110,31 @@ export class PositionWarnings {
       );
   }
 
-  /** Runs work whose steps are named after `subject`. */
-  async within<T>(subject: readonly unknown[], work: () => Promise<T>): Promise<T> {
-    const { request, currentRun: parent } = this;
-    const run: Run = { request, parent, path: this.useOf(subject), hasFailed: false, hasEnded: false };
-    // Without the filter, the list would grow for ever if each job starts the next one.
-    const outer = runs.getStore()?.filter(({ hasEnded }) => !hasEnded) ?? [];
-    try {
-      return await runs.run([run, ...outer], work);
-    } catch (error) {
-      run.hasFailed = true;
-      throw error;
-    } finally {
-      run.hasEnded = true;
-    }
-  }
-
-  private get currentRun(): Run | undefined {
-    return runs.getStore()?.find(({ request }) => request === this.request);
-  }
-
   private useOf(parts: readonly unknown[]): string {
-    return `${this.currentRun?.path ?? ''}${JSON.stringify([this.deployment, ...parts.map(String)])}`;
+    return `${pathOf(this.runs.current)}${JSON.stringify([this.runs.deployment, ...parts.map(String)])}`;
   }
 
   /** A branch of a failed run can continue while the next run does the same. */
   private has(use: string): boolean {
-    return this.uses.has(use) && !isInFailed(this.uses.get(use)) && !isInFailed(this.currentRun);
+    return this.uses.has(use) && !isInFailed(this.uses.get(use)) && !isInFailed(this.runs.current);
   }
 
   private add(use: string): void {
-    const { uses, currentRun } = this;
+    const { uses } = this;
+    const currentRun = this.runs.current;
     if (isInFailed(currentRun)) return;
     if (uses.size === usesMax) uses.clear();
     uses.set(use, currentRun);
   }
 }
 
+/** What a run and those around it are for, without their counts. */
+function pathOf(run: Run | undefined): string {
+  return run ? `${pathOf(run.parent)}${JSON.stringify([run.deployment, run.work])}` : '';
+}
+
 function isInFailed(run: Run | undefined): boolean {
-  return run !== undefined && (run.hasFailed || isInFailed(run.parent));
+  return run !== undefined && (run.state === 'failed' || isInFailed(run.parent));
 }
 
 function describePurpose(purpose: string | undefined): string {

@@ -13,7 +13,8 @@ import {
   noteOf,
   otherUnits,
 } from './earlier-attempt.js';
-import type { SendOptions, SessionContext } from '../session-context.js';
+import type { SendOptions } from '../calls/session-calls.js';
+import type { SessionContext } from '../session-context.js';
 
 /** Units of a bounded counter, for example of a stock item. */
 export interface Units {
@@ -92,7 +93,6 @@ export async function takeUnits<T>(
   units: readonly Units[],
   steps: UnitSteps<T>,
 ): Promise<T> {
-  context.rejectInsideTransaction();
   checkPurpose(purpose);
   if (!Array.isArray(units)) throw invalidRequest('take: expected an array of units');
   checkSteps('take', steps, ['work', 'isRejection']);
@@ -101,18 +101,19 @@ export async function takeUnits<T>(
   const note = `units taken for ${purpose} (${digest})`;
   const partsOf = (step: string) =>
     listed.map(([counter, unit], index): Part => {
-      const idOf = (name: Step) => context.mutationId(`${step} ${name} ${index === 0 ? 'first' : counter}`);
+      const idOf = (name: Step) =>
+        context.steps.mutationId(`${step} ${name} ${index === 0 ? 'first' : counter}`);
       const ids = {
         spend: idOf('spend'),
         // One lookup finds the announcement, whichever item has it.
-        announce: context.mutationId(`${step} announce first`),
+        announce: context.steps.mutationId(`${step} announce first`),
         decide: idOf('decide'),
         return: idOf('return'),
       };
       return { ...unit, ids, note };
     });
-  return context.steps.run({ changed: ['take', purpose], content: digest }, async (step, storedNothing) => {
-    context.steps.warnings?.checkCall('take');
+  return context.steps.run({ kind: 'take', purpose, content: digest }, async (step, storedNothing) => {
+    context.warnings?.checkCall('take');
     const taken = await takeParts(context, purpose, partsOf(step), storedNothing);
     const outcome = await attemptWork(purpose, steps);
     if (outcome.kind === 'done') return outcome.result;
@@ -172,7 +173,7 @@ async function holdAllOrNone(
 ): Promise<readonly Taken[]> {
   const rejection = rejectionAmong(spent);
   const taken = takenAmong(spent);
-  if (rejection && (rejection.retryable || !context.canBeRetried))
+  if (rejection && (rejection.retryable || !context.sender.canBeRetried))
     throw await giveBack(context, taken, rejection);
   const [{ earlier: returned }, announced] = await Promise.all([
     // If the first item was deleted, only the others have a return.
@@ -253,7 +254,7 @@ async function storeNote(
       // A later item has the announcement.
       if (cause instanceof AtollError && cause.code === 'mutation_reused') continue;
       // A partitioned region may not have received the entity, which is no delete.
-      const { result } = await context.send(type, {}, (client, call) => client.read(entity, call));
+      const { result } = await context.read(type, {}, (client, call) => client.read(entity, call));
       const detail = `the units stay taken until the request is retried, because ${region} did not store its outcome: ${messageOf(cause)}`;
       if (result.value !== null) throw new AtollError('unavailable', detail, { retryable: true, cause });
     }
@@ -308,7 +309,7 @@ async function findSoldOut(context: SessionContext, parts: readonly Part[]): Pro
     const { min } = (declared?.fields[field]?.policy ?? {}) as { readonly min?: number };
     if (min === undefined) return false;
     const level = declared?.consistency === 'strong' ? ({ consistency: 'strong' } as const) : {};
-    const { result } = await context.send(type, level, (region, call) => region.read({ type, id }, call));
+    const { result } = await context.read(type, level, (region, call) => region.read({ type, id }, call));
     const counter = result.value?.[field] as { readonly value: number } | undefined;
     return (counter?.value ?? 0) - by < min;
   };
@@ -322,12 +323,14 @@ async function findSoldOut(context: SessionContext, parts: readonly Part[]): Pro
  * The first of these writes that an earlier attempt has made. `silentCount`: regions that have not responded.
  */
 async function findAny(
-  { canBeRetried, failover }: SessionContext,
+  { sender, failover }: SessionContext,
   parts: readonly Part[],
   step: Step,
 ): Promise<{ readonly earlier: WriteStatus | undefined; readonly silentCount: number }> {
   const mutationIds = parts.map(({ ids }) => ids[step]);
-  const found = canBeRetried ? await Promise.all(mutationIds.map((id) => findWrite(failover, id))) : [];
+  const found = sender.canBeRetried
+    ? await Promise.all(mutationIds.map((id) => findWrite(failover, id)))
+    : [];
   return {
     earlier: found.find(({ earlier }) => earlier !== undefined)?.earlier,
     silentCount: new Set(found.flatMap(({ silent }) => silent)).size,
@@ -350,7 +353,7 @@ async function spend(
     taken = { ...part, isByEarlierAttempt: result.replayed, storedIn: result.region, result };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
-    if (!context.canBeRetried || error.retryable || isRejectedEverywhere(error)) return error;
+    if (!context.sender.canBeRetried || error.retryable || isRejectedEverywhere(error)) return error;
     if (!options.holdsUnits && error.code !== 'insufficient_escrow') return error;
     return findSpend(context, part, options, error);
   }
@@ -398,7 +401,7 @@ async function giveBack(
   parts: readonly Taken[],
   failure: unknown,
 ): Promise<unknown> {
-  if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
+  if (failure instanceof AtollError && failure.retryable && context.sender.canBeRetried) return failure;
   const errors = new Map<Taken, unknown>();
   const returnAll = (some: readonly Taken[]) =>
     Promise.all(
@@ -409,15 +412,17 @@ async function giveBack(
   await returnAll(parts.slice(0, 1));
   // An attempt that has found no earlier spend looks only for return 1. So if that return fails, the others
   // wait too.
-  const waitsForRetry = errors.size > 0 && context.canBeRetried;
+  const waitsForRetry = errors.size > 0 && context.sender.canBeRetried;
   if (!waitsForRetry) await returnAll(parts.slice(1));
   if (errors.size === 0) return failure;
   const [cause] = errors.values();
   const stillTaken = waitsForRetry ? parts : parts.filter((part) => errors.has(part));
   const taken = stillTaken.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
-  const until = context.canBeRetried ? ' until the request is retried with the same idempotency key' : '';
+  const until = context.sender.canBeRetried
+    ? ' until the request is retried with the same idempotency key'
+    : '';
   const detail = `not all units could be given back (${taken}). They stay taken${until}. The request failed with: ${messageOf(failure)}`;
-  return new AtollError('unavailable', detail, { retryable: context.canBeRetried, cause });
+  return new AtollError('unavailable', detail, { retryable: context.sender.canBeRetried, cause });
 }
 
 /** Returns the units of one counter, unless its entity was deleted after the spend. */

@@ -56,9 +56,9 @@ export async function withReservation<T>(
   checkSteps('withReservation', steps, ['work', 'compensate', 'isRejection']);
   const checked = checkedOptions(units, [...unitNames, 'forMillis']);
   return context.steps.run(
-    { changed: ['reserve', purpose], content: digestOfUnits(checked) },
+    { kind: 'reserve', purpose, content: digestOfUnits(checked) },
     async (step, storedNothing) => {
-      context.steps.warnings?.checkCall('withReservation');
+      context.warnings?.checkCall('withReservation');
       const reservation = new Reservation(context, step, purpose, checked);
       // The work of a confirmed reservation runs only for its result.
       if (await reservation.wasConfirmedBefore())
@@ -88,7 +88,7 @@ async function workAndSettle<T>(
   if (outcome.kind !== 'done') {
     if (dot === undefined) throw outcome.error;
     if (outcome.kind === 'rejected') await reservation.cancel(dot, outcome.error);
-    else if (!context.canBeRetried) await confirmUnknownWork(reservation, dot, outcome.error);
+    else if (!context.sender.canBeRetried) await confirmUnknownWork(reservation, dot, outcome.error);
     throw outcome.error;
   }
   try {
@@ -141,7 +141,7 @@ class Reservation {
    *   other units
    */
   async wasConfirmedBefore(): Promise<boolean> {
-    if (!this.context.canBeRetried) return false;
+    if (!this.context.sender.canBeRetried) return false;
     const { earlier } = await findWrite(this.context.failover, this.settleId());
     if (earlier === undefined) return false;
     if (earlier.note === this.confirmNote) return true;
@@ -174,7 +174,7 @@ class Reservation {
   /** @returns the reason if the reservation has ended without a confirmation */
   async confirm(dot: string): Promise<AtollError | undefined> {
     const reason = await this.confirmAttempt(dot);
-    if (reason === undefined || !this.context.canBeRetried) return reason;
+    if (reason === undefined || !this.context.sender.canBeRetried) return reason;
     // Attempts of the request may have reserved in two regions. Only one of them has an effect.
     const effective = await this.effectiveAttempt(dot);
     return effective === undefined || effective === dot ? reason : this.confirmAttempt(effective);
@@ -232,11 +232,11 @@ class Reservation {
   }
 
   private reserveId(region?: string): string {
-    return this.context.mutationId(`${this.step} reserve`, region);
+    return this.context.steps.mutationId(`${this.step} reserve`, region);
   }
 
   private settleId(region?: string): string {
-    return this.context.mutationId(`${this.step} settle`, region);
+    return this.context.steps.mutationId(`${this.step} settle`, region);
   }
 }
 

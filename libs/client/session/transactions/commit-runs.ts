@@ -17,7 +17,7 @@ import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
 import { backoffMillis } from '../../retry.js';
 import type { EncodedChange } from '../changes.js';
-import type { SendOptions, SessionContext } from '../session-context.js';
+import type { SessionContext, WriteOptions } from '../session-context.js';
 
 /** What one run has read, and what it has decided. `result` is a text that the regions only store. */
 export type Run = { readonly reads: TransactionRun['reads'] } & (
@@ -27,7 +27,7 @@ export type Run = { readonly reads: TransactionRun['reads'] } & (
 interface Runs {
   readonly partitionKey: string;
   readonly mutationId: string;
-  readonly options: SendOptions & { readonly note?: string | undefined };
+  readonly options: WriteOptions & { readonly note?: string | undefined };
   /** If it throws, the transaction ends without a check. */
   readonly run: () => Promise<Run>;
   /** Whether a new run can succeed after `precondition_failed` at this path. Default: only for a read. */

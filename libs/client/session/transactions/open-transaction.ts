@@ -7,7 +7,8 @@ import { uuidOf } from '../../request-ids.js';
 import { encodeChange, type AnyChange, type EncodedChange } from '../changes.js';
 import { checkedOptions, checkText } from '../check-arguments.js';
 import { readEntities, type Read, type ReadOptions } from '../reads.js';
-import type { RunningTransaction, SessionContext } from '../session-context.js';
+import type { SessionContext } from '../session-context.js';
+import type { RunningTransaction } from '../steps/runs.js';
 import type { Run } from './commit-runs.js';
 import type { TransactionEntities } from './transaction-api.js';
 
@@ -86,7 +87,9 @@ export class OpenTransaction implements RunningTransaction {
         `the transaction function reads ${written} after it has written it; read it first`,
       );
     const ids = [...new Set(given.map(String))].filter((id) => !this.requested.has(entityKey({ type, id })));
-    const reading = readEntities(this.context, type, ids, { ...this.readOptions, consistency: 'strong' });
+    const reading = this.context.runs.outside(() =>
+      readEntities(this.context, type, ids, { ...this.readOptions, consistency: 'strong' }),
+    );
     for (const [index, id] of ids.entries()) {
       const key = entityKey({ type, id });
       const receive = (reads: readonly Read<unknown>[]): Read<unknown> => {

@@ -1,0 +1,293 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import type { AcksOptions } from '../../api-call.js';
+import { AtollError, incompleteWrite, RequestRejected } from '../../errors.js';
+import type { Failover } from '../../failover.js';
+import type { RegionClient } from '../../region-client.js';
+import { cutOffLeaderOf } from '../../routing/leader-detours.js';
+import { traceparentOfCall, traceRetry } from '../../tracing.js';
+import type { SessionSender } from '../session-sender.js';
+import type { SessionTokens } from '../session-tokens.js';
+import { joinTokens, noteReadableType, shortenTokens } from '../token-join.js';
+import { WriteAttempts } from './write-attempts.js';
+
+export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
+  /** The only region that can accept the request. */
+  readonly onlyRegion?: string | undefined;
+  /** The region of the reservation that the request confirms or cancels. */
+  readonly reservedIn?: string | undefined;
+  /**
+   * The request does not wait for what the session has seen. Its result still becomes part of the session.
+   */
+  readonly isIndependent?: boolean;
+  /** The caller retries a failed request itself. */
+  readonly isRetriedByCaller?: boolean;
+  /** The request undoes earlier work, so a full queue does not end it. */
+  readonly waitsForRoom?: boolean;
+  /**
+   * The types of a write, which needs leaders if they are strong. A transaction names only its first type.
+   */
+  readonly writtenTypes?: readonly string[] | undefined;
+}
+
+/**
+ * One attempt: one or more HTTP requests to the same region. The `session` of its result covers that of
+ * `call`.
+ */
+export type Attempt<T> = (region: RegionClient, call: AcksOptions) => Promise<T>;
+
+/** Time for a region to receive what the session has seen while some region is out of reach. */
+const catchUpMillis = 500;
+
+/** A region keeps its tokens below this length where it can. Services pass them on in headers. */
+const shortTokenLength = 2_048;
+
+/** A region that has rejected the tokens of a call would reject their join too. */
+const badTokenCodes: ReadonlySet<string> = new Set(['invalid_session', 'session_lost_writes']);
+
+/** `Atoll-Session` of the response, and of calls to other services. */
+interface SessionHeader {
+  read(): string | undefined;
+  add: SessionTokens['add'];
+  /** The sessions whose tokens it contains. */
+  sessions(): readonly SessionCalls[];
+}
+
+interface Parts {
+  readonly failover: Failover;
+  readonly tokens: SessionTokens;
+  readonly sender: SessionSender;
+  readonly traceparent: string | undefined;
+}
+
+/** Sends the requests of one session with its tokens, and adds the tokens of the responses. */
+export class SessionCalls {
+  /** A request with several deployments replaces it with one for all its sessions. */
+  header: SessionHeader = {
+    read: () => this.tokens.all,
+    add: (returned, sent) => this.tokens.add(returned, sent),
+    sessions: () => [this],
+  };
+  /** True once the session has called a region or a service. */
+  hasCalled = false;
+  private readonly failover: Failover;
+  private readonly tokens: SessionTokens;
+  private readonly sender: SessionSender;
+  private readonly traceparent: string | undefined;
+  private combining: Promise<unknown> | undefined;
+  private shortening: Promise<void> | undefined;
+  private runningCalls = 0;
+
+  constructor({ failover, tokens, sender, traceparent }: Parts) {
+    this.failover = failover;
+    this.tokens = tokens;
+    this.sender = sender;
+    this.traceparent = traceparent;
+  }
+
+  /**
+   * Runs a call that can add tokens. The last running call shortens a long header before it ends. So does a
+   * call that fails, because `Promise.all` then does not wait for the others.
+   */
+  async runCall<T>(call: () => Promise<T>): Promise<T> {
+    this.runningCalls += 1;
+    this.hasCalled = true;
+    let hasFailed = false;
+    let hasBadTokens = false;
+    try {
+      return await call();
+    } catch (error) {
+      hasFailed = true;
+      hasBadTokens = error instanceof AtollError && badTokenCodes.has(error.code);
+      throw error;
+    } finally {
+      this.runningCalls -= 1;
+      if ((this.runningCalls === 0 || hasFailed) && !hasBadTokens && this.hasLongHeader)
+        await Promise.all(this.header.sessions().map((session) => session.shorten()));
+    }
+  }
+
+  private get hasLongHeader(): boolean {
+    return (this.header.read()?.length ?? 0) > shortTokenLength;
+  }
+
+  // eslint-disable-next-line no-unused-private-class-members -- `runCall` calls it on each session
+  private shorten(): Promise<void> {
+    this.shortening ??= shortenTokens(this.failover, this.tokens, () => this.hasLongHeader).finally(
+      () => (this.shortening = undefined),
+    );
+    return this.shortening;
+  }
+
+  /**
+   * Sends a request with what the session has seen. If no region in reach has that, sends it without, unless
+   * a level was requested.
+   */
+  send<T extends { readonly session: string | null }>(
+    type: string,
+    options: SendOptions,
+    request: Attempt<T>,
+  ): Promise<{ readonly result: T; readonly syncing: boolean }> {
+    return this.runCall(() => this.sendWithTokens(type, options, request));
+  }
+
+  private async sendWithTokens<T extends { readonly session: string | null }>(
+    type: string,
+    {
+      consistency,
+      maxWaitMillis,
+      acks,
+      onlyRegion,
+      reservedIn,
+      isIndependent = false,
+      isRetriedByCaller = false,
+      waitsForRoom,
+      writtenTypes,
+    }: SendOptions,
+    request: Attempt<T>,
+  ): Promise<{ readonly result: T; readonly syncing: boolean }> {
+    const mayBeBehind = consistency === undefined || consistency === 'eventual';
+    // The other levels also cover what an earlier call has continued without. A leader needs no token for
+    // that.
+    const needsAll = !mayBeBehind && consistency !== 'strong';
+    if (needsAll) this.tokens.takeBack();
+    if (this.tokens.hasTooMany && !isIndependent) await this.combineTokens(type);
+    const isRead = writtenTypes === undefined;
+    const attempt = async (session: string | undefined): Promise<T> => {
+      const dependsOnSession = session !== undefined && consistency !== 'strong';
+      const result = await this.failover.call(
+        (region, signal) => {
+          const isBehind =
+            session !== undefined && (this.failover.isAnyOtherDown(region) || this.tokens.isIncomplete);
+          const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
+          return request(region, {
+            session,
+            consistency,
+            acks,
+            traceparent: traceparentOfCall() ?? this.traceparent,
+            user: this.sender.user,
+            maxWaitMillis: wait,
+            signal,
+          });
+        },
+        {
+          onlyRegion,
+          reservedIn,
+          waitsForRoom,
+          leadersOf: isRead ? leadersOfRead(type, consistency, session) : leadersOfWrite(writtenTypes),
+          leaderWaitMillis: maxWaitMillis,
+          isFinal: (error) => isRetriedByCaller || (dependsOnSession && isNotCaughtUp(error)),
+        },
+      );
+      this.tokens.received(session, result.session);
+      // A batch also succeeds if it may not write its type.
+      if (!('outcomes' in result)) noteReadableType(this.failover, type);
+      return result;
+    };
+    // Another call may have set tokens aside while they were combined.
+    if (needsAll) this.tokens.takeBack();
+    const sent = isIndependent ? undefined : this.tokens.current;
+    // Another call can take the tokens back before the response arrives.
+    const syncing = mayBeBehind && this.tokens.isIncomplete;
+    try {
+      return { result: await attempt(sent), syncing };
+    } catch (error) {
+      this.forgetLostWrites(sent, error);
+      const isBehind = isNotCaughtUp(error) || (isRead && cutOffLeaderOf(error) !== undefined);
+      if (!isBehind || sent === undefined || consistency !== undefined) throw error;
+      this.tokens.setAside(sent);
+      traceRetry(error, (error as AtollError).region);
+      return { result: await attempt(undefined), syncing: true };
+    }
+  }
+
+  /**
+   * Sends a command. Each attempt must have the same mutation id.
+   *
+   * @param entities those that the command changes
+   * @throws AtollError as `WriteAttempts.errorFor` returns it
+   */
+  async write<T extends { readonly session: string }>(
+    entities: readonly EntityRef[],
+    options: SendOptions,
+    request: Attempt<T>,
+  ): Promise<T & { readonly syncing: boolean }> {
+    const attempts = new WriteAttempts(this.sender.canBeRetried);
+    let incomplete: { readonly sent: string | undefined; readonly token: string } | undefined;
+    return this.runCall(async () => {
+      try {
+        const { result, syncing } = await this.sendWithTokens(
+          entities[0]?.type ?? '',
+          { writtenTypes: entities.slice(0, 1).map(({ type }) => type), ...options },
+          (region, call) =>
+            request(region, call).catch((error: unknown) => {
+              attempts.failed(region.region, error);
+              const token = incompleteWrite(error)?.session;
+              if (token !== undefined) incomplete = { sent: call.session, token };
+              throw error;
+            }),
+        );
+        return { ...result, syncing };
+      } catch (error) {
+        // A write without its acks has taken effect, so later reads must show it.
+        if (incomplete) this.tokens.received(incomplete.sent, incomplete.token);
+        throw error instanceof AtollError ? attempts.errorFor(error) : error;
+      }
+    });
+  }
+
+  /** Lets the session continue without the lost writes, if the error is `session_lost_writes`. */
+  private forgetLostWrites(sent: string | undefined, error: unknown): void {
+    if (error instanceof RequestRejected && error.code === 'session_lost_writes')
+      this.tokens.received(sent, error.problem.session);
+  }
+
+  /**
+   * Concurrent requests leave the session with many tokens. This asks a region to join them, as many per
+   * request as its headers can carry.
+   */
+  private combineTokens(type: string): Promise<unknown> {
+    // One after the other: the tokens can come from a header, and the first invented one must end the calls.
+    const combine = async (): Promise<void> => {
+      let loss: AtollError | undefined;
+      for (const sent of this.tokens.groups) {
+        try {
+          const session = await this.failover.call((region, signal) =>
+            joinTokens(region, type, { session: sent, signal }),
+          );
+          this.tokens.received(sent, session);
+        } catch (error) {
+          if (!(error instanceof AtollError) || error.code !== 'session_lost_writes') throw error;
+          this.forgetLostWrites(sent, error);
+          loss = error;
+        }
+      }
+      if (loss) throw loss;
+    };
+    this.combining ??= combine().finally(() => (this.combining = undefined));
+    return this.combining;
+  }
+}
+
+/**
+ * A read at a weaker level needs a leader only if it must show a strong write that its region has not
+ * applied. So these reads leave their region only after one of them has failed.
+ */
+function leadersOfRead(
+  type: string,
+  consistency: string | undefined,
+  session: string | undefined,
+): string | undefined {
+  if (consistency === 'strong') return type;
+  return session === undefined ? undefined : `${type} in a session`;
+}
+
+/**
+ * A batch with several types takes no detour, because its eventual changes must stay in the nearest region.
+ */
+function leadersOfWrite(types: readonly string[]): string | undefined {
+  return types.every((type) => type === types[0]) ? types[0] : undefined;
+}
+
+function isNotCaughtUp(error: unknown): boolean {
+  return error instanceof AtollError && error.code === 'not_caught_up';
+}
