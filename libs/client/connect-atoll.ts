@@ -61,7 +61,8 @@ export interface AtollOptions {
 /** One client for all regions. `S` is the type of the schema: `connectAtoll<typeof schema>(…)`. */
 export interface AtollClient<S = unknown> {
   /** Starts a session. Use one for each request or user. */
-  session(options?: SessionOptions): Session<S>;
+  // As a method, it would let the compiler accept a client of @atoll/nestjs, which needs options.
+  session: (options?: SessionOptions) => Session<S>;
   /**
    * Returns a token for everything that the nearest available region has stored. A session with this `token`
    * sees all of that, in every region. As `after` of `follow`, it means "from now".

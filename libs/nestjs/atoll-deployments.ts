@@ -1,4 +1,4 @@
-import type { AtollClient } from '@atoll/client';
+import type { InjectedClient } from './inject-atoll.js';
 
 /**
  * The service has named no deployment, or one that `AtollModule` does not have. Nothing was sent. A request
@@ -24,7 +24,7 @@ export class AtollDeployments {
   readonly names: readonly string[];
 
   /** @param clients without the option `deployments`, the only key is `undefined` */
-  constructor(private readonly clients: ReadonlyMap<string | undefined, AtollClient>) {
+  constructor(private readonly clients: ReadonlyMap<string | undefined, InjectedClient>) {
     this.names = [...clients.keys()].filter((name) => name !== undefined);
   }
 
@@ -33,10 +33,10 @@ export class AtollDeployments {
    *
    * @throws UnknownDeployment
    */
-  client<S = unknown>(name: string | undefined): AtollClient<S> {
+  client<S = unknown>(name: string | undefined): InjectedClient<S> {
     const client = this.clients.get(name);
     if (client === undefined) throw new UnknownDeployment(name, this.names);
-    return client as AtollClient<S>;
+    return client as InjectedClient<S>;
   }
 
   /** The module calls it when the application stops. */

@@ -28,52 +28,49 @@ export interface RunOptions {
 }
 
 /**
- * Gives providers, guards and resolvers the session of the current request. `S` is the type of the schema.
+ * What `run` passes to its job: the session, or with several deployments a function that returns the session
+ * of each.
+ */
+type JobSessions<S, Deployment> = unknown extends Deployment
+  ? Session<S>
+  : <T = S>(deployment: Deployment) => Session<T>;
+
+/**
+ * Gives guards, interceptors and jobs their session. A handler gets its session from `@AtollSession()`, and
+ * passes it to its providers.
+ *
+ * `S` is the type of the schema. With several deployments, add their names, as in
+ * `AtollSessions<Shop, 'europe' | 'america'>`.
  *
  * @example
  * ```ts
  * import { AtollSessions } from '@atoll/nestjs';
- * import { Inject } from '@nestjs/common';
+ * import { Inject, type CanActivate, type ExecutionContext } from '@nestjs/common';
  * import type schema from './atoll.config.js';
  *
- * export class CartsService {
+ * export class CartExists implements CanActivate {
  *   constructor(@Inject(AtollSessions) private readonly sessions: AtollSessions<typeof schema>) {}
  *
- *   setCoupon(id: string, coupon: string) {
- *     return this.sessions.current().cart.update(id, { coupon });
+ *   async canActivate(context: ExecutionContext) {
+ *     const request = context.switchToHttp().getRequest();
+ *     const session = await this.sessions.resolve(request);
+ *     return (await session.cart.read(request.params.id)).value !== null;
  *   }
  * }
  * ```
  */
 @Injectable()
-export class AtollSessions<S = unknown> {
+export class AtollSessions<S = unknown, Deployment = unknown> {
   constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
 
   /**
-   * The session of the current request, from the async context. Do not store it in a singleton. A shared
-   * object, such as a lock, can run your callback in the context of another request: take the session before
-   * that callback.
-   *
-   * @param deployment required with several deployments
-   * @throws Error outside a request
-   */
-  current<T = S>(deployment?: string): Session<T> {
-    const scope = this.scope();
-    if (deployment === undefined && this.deployments.names.length > 0)
-      throw new Error(
-        'there are several deployments; call current(name), or await resolve(request) to use deploymentOf',
-      );
-    return scope.session(deployment) as Session<T>;
-  }
-
-  /**
-   * The session of a request, in the deployment that `deploymentOf` chooses. It does not depend on the async
-   * context.
+   * Returns the session of a request. Its handler gets the same session from `@AtollSession()`.
    *
    * @param request the HTTP request, or the metadata of the gRPC call
+   * @param deployment one of several deployments. Without it, `deploymentOf` chooses
    */
-  async resolve(request: object): Promise<Session<S>> {
-    return (await this.requireScopeOf(request, 'resolve').chosenSession()) as Session<S>;
+  async resolve<T = S>(request: object, deployment?: string): Promise<Session<T>> {
+    return (await sessionOf(this.requireScopeOf(request, 'resolve'), deployment)) as Session<T>;
   }
 
   /**
@@ -90,10 +87,16 @@ export class AtollSessions<S = unknown> {
   }
 
   /**
-   * Runs a job, or the handler of a message, as a request of its own. It ends with the promise or observable
-   * of `work`. It shares no token with a request that surrounds it.
+   * Runs a job, or the handler of a message, as a request of its own. It shares no token with a request that
+   * surrounds it.
+   *
+   * @param work gets the session. With several deployments, it gets a function that returns the session of
+   * each: `(sessionIn) => sessionIn('europe').cart.read(id)`
    */
-  async run<T>(options: RunOptions, work: () => T | Promise<T>): Promise<T> {
+  async run<T>(
+    options: RunOptions,
+    work: (session: JobSessions<S, Deployment>) => T | Promise<T>,
+  ): Promise<T> {
     const names = ['user', 'token', 'key', 'content', 'traceparent'] as const;
     const { user, content, ...headers } = checkedOptions(options, names);
     for (const [name, value] of Object.entries<unknown>(headers))
@@ -113,7 +116,7 @@ export class AtollSessions<S = unknown> {
       responseState: () => (isRunning ? 'open' : 'sent'),
     });
     try {
-      const result = await currentScope.run(scope, work);
+      const result = await currentScope.run(scope, work, jobSessionsOf(scope) as JobSessions<S, Deployment>);
       return isObservable(result) ? (scope.handle(() => result) as T) : result;
     } finally {
       isRunning = false;
@@ -124,22 +127,42 @@ export class AtollSessions<S = unknown> {
     const scope = scopeOfRequest(request);
     if (scope?.deployments !== this.deployments)
       throw new TypeError(
-        `${method}() needs the HTTP request, or the metadata of the gRPC call, that this application handles; a job has none, and calls current(deployment)`,
+        `${method}() needs the HTTP request, or the metadata of the gRPC call, that this application handles; a job has none, and gets its session from run(options, (session) => …)`,
       );
     return requireRunning(scope);
   }
+}
 
-  private scope(): RequestScope {
-    const scope = currentScope.getStore();
-    // A process can have several applications.
-    return requireRunning(scope?.deployments === this.deployments ? scope : undefined);
-  }
+// It is not a member of the class, because the compiler must reject a call.
+Object.defineProperty(AtollSessions.prototype, 'current', {
+  value(): never {
+    throw new TypeError(
+      'AtollSessions.current() was removed, because a lock or a queue could give it the session of another user; take the session as a parameter of the handler, vote(@AtollSession() session), and pass it to your providers. A guard or an interceptor calls await sessions.resolve(request), and a job calls sessions.run(options, (session) => …)',
+    );
+  },
+});
+
+function jobSessionsOf(scope: RequestScope): unknown {
+  const [example] = scope.deployments.names;
+  if (example === undefined) return scope.session(undefined);
+  // The compiler cannot know how many deployments the module has, so a job may use the function as a session.
+  return new Proxy((deployment: string) => scope.session(deployment), {
+    get(sessionIn, property) {
+      if (typeof property === 'symbol' || property === 'then' || property in sessionIn)
+        return Reflect.get(sessionIn, property) as unknown;
+      throw new TypeError(
+        `there are several deployments, so run() passes a function in place of a session; inject AtollSessions<Schema, '${example}' | …>, and write run(options, (sessionIn) => sessionIn('${example}').${property}…)`,
+      );
+    },
+  });
 }
 
 /**
- * The session of the request, which `AtollSessions` also returns. It continues the session whose token the
- * request carries in `Atoll-Session`. The response carries the new token. A request that the same user
- * retries with the same `Idempotency-Key`, path and body counts once. Over gRPC, both names are metadata.
+ * The session of the request. Pass it to your providers, as you would pass a transaction.
+ *
+ * It continues the session whose token the request carries in `Atoll-Session`. The response carries the new
+ * token. A request that the same user retries with the same `Idempotency-Key`, path and body counts once.
+ * Over gRPC, both names are metadata.
  *
  * With several deployments, `@AtollSession('global')` names one. Without a name, `deploymentOf` chooses it.
  *
@@ -160,21 +183,31 @@ export class AtollSessions<S = unknown> {
  * ```
  */
 export const AtollSession = createParamDecorator((deployment: DeploymentName, context: ExecutionContext) => {
-  const current = currentScope.getStore();
-  const own = scopeOf(context);
-  // An interceptor of the application may have called `run`. But a shared lock can also resume a request in
-  // the run of another.
-  const isInRun = current?.source.kind === 'run' && (own === undefined || current.source.outer === own);
-  const scope = requireRunning(isInRun ? current : own);
-  return deployment === undefined ? scope.chosenSession() : scope.session(deployment);
+  const scope = scopeOf(context);
+  if (scope === undefined)
+    throw new Error(
+      context.getType<string>() === 'graphql'
+        ? `@AtollSession() needs the HTTP request as req in the context of GraphQL; over a WebSocket, ${runInHandler}`
+        : `@AtollSession() has no session, because AtollModule handles no HTTP request or gRPC call here; for a message or a socket, ${runInHandler}`,
+    );
+  // The handler would ignore the user and the key of that run. A shared lock can also resume a request in the
+  // run of another request, which is harmless.
+  if (currentScope.getStore()?.source.outer === scope)
+    throw new Error(
+      `@AtollSession() cannot return the session of the run that an interceptor has started; ${runInHandler}`,
+    );
+  return sessionOf(requireRunning(scope), deployment);
 });
 
-function requireRunning(scope: RequestScope | undefined): RequestScope {
-  if (scope?.hasEnded === false) return scope;
-  const reason = scope
-    ? 'the request that started this code has ended'
-    : 'AtollModule handles no HTTP request or gRPC call here';
+const runInHandler = 'call run in the handler: AtollSessions.run({ token, key, user }, (session) => …)';
+
+function sessionOf(scope: RequestScope, deployment: DeploymentName) {
+  return deployment === undefined ? scope.chosenSession() : scope.session(deployment);
+}
+
+function requireRunning(scope: RequestScope): RequestScope {
+  if (!scope.hasEnded) return scope;
   throw new Error(
-    `there is no session, because ${reason}; in a job, a message handler or a socket, use AtollSessions.run({ token, key, user }, work)`,
+    'there is no session, because the request has ended; for later work, use AtollSessions.run({ token, key, user }, (session) => …)',
   );
 }

@@ -10,14 +10,14 @@ import {
   type OnApplicationShutdown,
 } from '@nestjs/common';
 import { APP_FILTER, DiscoveryModule, ModulesContainer } from '@nestjs/core';
-import { connectAtoll, type AtollClient, type AtollOptions } from '@atoll/client';
+import { connectAtoll, type AtollOptions } from '@atoll/client';
 import { checkedOptions, invalidRequest } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
 import { AtollExceptionFilter } from './atoll-exception.filter.js';
 import { AtollSessions } from './atoll-sessions.js';
 import { AtollHealthIndicator } from './atoll.health.js';
 import { ChangeHandlers } from './change-handlers.js';
-import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
+import { ATOLL_CLIENT, ATOLL_OPTIONS, toInjectedClient, type InjectedClient } from './inject-atoll.js';
 import { LiveRoutes } from './live/live-routes.js';
 import { RequestHooks, type RequestOptions } from './request-hooks.js';
 import { deploymentNamePattern } from './session-header.js';
@@ -107,7 +107,7 @@ export class AtollModule implements NestModule, OnApplicationShutdown {
   }
 }
 
-function createClient(given: Options, modules: ModulesContainer): AtollClient {
+function createClient(given: Options, modules: ModulesContainer): InjectedClient {
   // The providers are global. With two modules, all requests would get the clients of one of them.
   if (
     [...modules.values()].filter(
@@ -120,24 +120,25 @@ function createClient(given: Options, modules: ModulesContainer): AtollClient {
   const { user, ...options } = checkedOptions(given);
   if (typeof user !== 'function')
     throw invalidRequest('AtollModule needs the option user, such as (request) => request.user.id');
-  if (!('deployments' in options)) return connectAtoll(options);
+  if (!('deployments' in options)) return toInjectedClient(connectAtoll(options));
   const reject = (): never => {
     throw new Error('@InjectAtoll() names no deployment; inject AtollDeployments, and call client(name)');
   };
   return { session: reject, barrier: reject, isReady: reject, close: reject };
 }
 
-function createDeployments(given: Options, onlyClient: AtollClient): AtollDeployments {
+function createDeployments(given: Options, onlyClient: InjectedClient): AtollDeployments {
   const options = checkedOptions(given);
   if (!('deployments' in options)) return new AtollDeployments(new Map([[undefined, onlyClient]]));
   const { deployments, deploymentOf } = checkedOptions(options, ['deployments', 'deploymentOf', 'user']);
   if (typeof deploymentOf !== 'function')
     throw invalidRequest('AtollModule needs the option deploymentOf, such as (request) => request.user.home');
-  const clients = new Map<string, AtollClient>();
+  const clients = new Map<string, InjectedClient>();
   for (const [name, ofClient] of Object.entries(checkedOptions(deployments))) {
     if (!deploymentNamePattern.test(name))
       throw invalidRequest(`deployments: a name has 1 to 32 of a-z, 0-9 and -, got "${name}"`);
-    clients.set(name, connectAtoll({ ...checkedOptions(ofClient), deployment: ofClient.deployment ?? name }));
+    const client = connectAtoll({ ...checkedOptions(ofClient), deployment: ofClient.deployment ?? name });
+    clients.set(name, toInjectedClient(client));
   }
   if (clients.size === 0) throw invalidRequest('deployments: expected at least one deployment');
   return new AtollDeployments(clients);

@@ -9,9 +9,10 @@ import {
   type Type,
 } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import type { AtollClient, Changed } from '@atoll/client';
+import type { Changed } from '@atoll/client';
 import { backoffMillis, checkedOptions, checkText, invalidRequest } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
+import type { InjectedClient } from './inject-atoll.js';
 
 /** The options of the decorator `OnChange`. */
 export interface OnChangeOptions {
@@ -87,7 +88,7 @@ type Method = (change: Changed<unknown>, deployment?: string) => unknown;
 interface Handler extends Subscription {
   /** `Class.method`, for messages. */
   readonly label: string;
-  readonly atoll: AtollClient;
+  readonly atoll: InjectedClient;
   readonly call: Method;
 }
 
@@ -196,7 +197,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     provider.metatype = async (...injected: unknown[]) => check(await factory(...injected));
   }
 
-  private clientOf(label: string, deployment: string | undefined): AtollClient {
+  private clientOf(label: string, deployment: string | undefined): InjectedClient {
     try {
       return this.deployments.client(deployment);
     } catch (error) {
@@ -211,7 +212,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
       onStart();
       if (this.stopping.signal.aborted) return;
       const feed = atoll
-        .session()
+        .session({ detached: true })
         .entities(type as never)
         .follow(undefined, { after });
       this.feeds.add(feed);

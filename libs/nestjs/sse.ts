@@ -15,7 +15,7 @@ const keepAliveMillis = 30_000;
  * taken when the browser has room for it, and none after it has left.
  *
  * The `position` of an item becomes the id of its event. A browser that connects again sends the last one as
- * `Last-Event-ID`, with which a session continues there: `session({ token: lastEventId })`.
+ * `Last-Event-ID`, with which a session continues there: `session({ token: lastEventId, detached: true })`.
  */
 export function sse<T extends object>(items: AsyncIterable<T>): Observable<MessageEvent> {
   // An observable cannot tell whether its events are being read.

@@ -136,7 +136,8 @@ afterAll(async () => {
   for (const deployment of Object.values(servers)) await deployment.stop();
 }, apiServerStartMillisMax);
 
-const itemsIn = (name: Name) => app.get(AtollDeployments).client<LiveSchema>(name).session().item;
+const itemsIn = (name: Name) =>
+  app.get(AtollDeployments).client<LiveSchema>(name).session({ detached: true }).item;
 /** In the order of `names`. */
 const likesOf = (id: string) =>
   Promise.all(names.map(async (name) => (await itemsIn(name).read(id)).value?.likes ?? 0));
@@ -373,10 +374,10 @@ describe('a call to a service with further deployments', () => {
   it('leaves one short header after parallel calls, also for a deployment without a session', async () => {
     for (const name of names) servers[name].cut();
     onTestFinished(() => names.forEach((name) => servers[name].heal()));
-    const sessions = app.get<AtollSessions<LiveSchema>>(AtollSessions);
+    const sessions = app.get<AtollSessions<LiveSchema, Name>>(AtollSessions);
     const url = await app.getUrl();
-    await sessions.run({ user: 'ada' }, async () => {
-      const session = sessions.current('global');
+    await sessions.run({ user: 'ada' }, async (sessionIn) => {
+      const session = sessionIn('global');
       const init = { method: 'POST', headers: { 'x-home': 'europe' } };
       const ids = Array.from({ length: 24 }, () => randomUUID());
       await Promise.all(ids.map((id) => callHttp(session, id, `${url}/both/${id}`, init)));
@@ -391,10 +392,10 @@ describe('a call to a service with further deployments', () => {
       imports: [AtollModule.forRoot({ ...optionsOf(), deployments: { global: deployments.global } })],
     });
     onTestFinished(() => caller.close());
-    const sessions = caller.get<AtollSessions<LiveSchema>>(AtollSessions);
+    const sessions = caller.get<AtollSessions<LiveSchema, Name>>(AtollSessions);
     const url = `${await app.getUrl()}/both/${randomUUID()}`;
-    await sessions.run({ user: 'ada' }, async () => {
-      const session = sessions.current('global');
+    await sessions.run({ user: 'ada' }, async (sessionIn) => {
+      const session = sessionIn('global');
       const header = () => session.headersFor('look')['atoll-session'];
       const call = async (purpose: string) => {
         const response = await callHttp(session, purpose, url, {

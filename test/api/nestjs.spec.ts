@@ -20,15 +20,7 @@ import { ExternalContextCreator, NestFactory } from '@nestjs/core';
 import { GrpcMethod, Payload, Transport, type GrpcOptions } from '@nestjs/microservices';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import {
-  AtollError,
-  connectAtoll,
-  NoResponse,
-  ValueTaken,
-  type AtollClient,
-  type Changed,
-  type Session,
-} from '@atoll/client';
+import { AtollError, connectAtoll, NoResponse, ValueTaken, type Changed, type Session } from '@atoll/client';
 import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import {
   ATOLL_CLIENT,
@@ -38,6 +30,7 @@ import {
   InjectAtoll,
   OnChange,
   sse,
+  type InjectedClient,
 } from '@atoll/nestjs';
 import type { apiSchema } from './schema.js';
 import { freePort } from './free-port.js';
@@ -81,7 +74,7 @@ async function viewPair(session: Session<Shop>, id: string) {
 
 @Controller('carts')
 class CartsController {
-  constructor(@InjectAtoll() private readonly atoll: AtollClient<Shop>) {}
+  constructor(@InjectAtoll() private readonly atoll: InjectedClient<Shop>) {}
 
   @Post(':id/views')
   async view(@Param('id') id: string, @AtollSession() session: Session<Shop>) {
@@ -139,7 +132,7 @@ class CartsController {
 
   @Sse(':id/live')
   live(@Param('id') id: string, @Headers('last-event-id') after?: string) {
-    return sse(this.atoll.session({ token: after }).cart.follow(id));
+    return sse(this.atoll.session({ token: after, detached: true }).cart.follow(id));
   }
 
   @Sse('many/pages')
@@ -218,8 +211,8 @@ describe('a Nest service with AtollModule', () => {
     const traceparent = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
     await send('POST', '/carts/traced/views', { traceparent });
     const { entries } = await app
-      .get<AtollClient<typeof apiSchema>>(ATOLL_CLIENT)
-      .session()
+      .get<InjectedClient<typeof apiSchema>>(ATOLL_CLIENT)
+      .session({ detached: true })
       .cart.history('traced');
     expect(entries).toMatchObject([{ trace: traceparent }]);
   });
@@ -250,7 +243,7 @@ describe('a Nest service with AtollModule', () => {
   });
 
   it('takes the header If-Match of its caller as a version', async () => {
-    const { cart } = app.get<AtollClient<Shop>>(ATOLL_CLIENT).session();
+    const { cart } = app.get<InjectedClient<Shop>>(ATOLL_CLIENT).session({ detached: true });
     await cart.update('tagged', { coupon: 'A' });
     const { version } = await cart.read('tagged');
     const update = () =>
@@ -266,7 +259,10 @@ describe('a Nest service with AtollModule', () => {
     expect([await view(key), await view(key)]).toEqual([{ replayed: false }, { replayed: true }]);
     expect(await view('1')).toMatchObject({ status: 400, code: 'invalid_mutation_id' });
     await send('POST', '/carts/public/views', { 'idempotency-key': key, 'x-user': 'null' });
-    const { entries } = await app.get<AtollClient<Shop>>(ATOLL_CLIENT).session().cart.history('public');
+    const { entries } = await app
+      .get<InjectedClient<Shop>>(ATOLL_CLIENT)
+      .session({ detached: true })
+      .cart.history('public');
     expect(entries.map((entry) => entry.user ?? 'none')).toEqual(['null', 'none']);
   });
 

@@ -210,10 +210,10 @@ describe('the warning about a missing purpose', { timeout: 60_000 }, () => {
     onTestFinished(() => app.close());
     const sessions = app.get<AtollSessions<typeof schema>>(AtollSessions);
     const id = newId();
-    const refund = () => sessions.current().wallet.update(id, credit);
+    const refund = (session: Session<typeof schema>) => session.wallet.update(id, credit);
     for (const user of ['ada', 'ada']) await sessions.run({ user }, refund);
     expect(warnings).toEqual([]);
-    await sessions.run({ user: 'ada' }, () => refund().then(refund));
+    await sessions.run({ user: 'ada' }, (session) => refund(session).then(() => refund(session)));
     expect(warnings).toEqual([expect.stringMatching(inThisFile)]);
   });
 

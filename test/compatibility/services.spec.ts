@@ -9,7 +9,8 @@ import { GraphQLModule, Mutation, Resolver } from '@nestjs/graphql';
 import { GrpcMethod, Transport } from '@nestjs/microservices';
 import { AnyFilesInterceptor, type NestExpressApplication } from '@nestjs/platform-express';
 import { expect, it, onTestFinished } from 'vitest';
-import { AtollModule, AtollSessions } from '@atoll/nestjs';
+import type { Session } from '@atoll/client';
+import { AtollModule, AtollSession, AtollSessions } from '@atoll/nestjs';
 import { freePort } from '../api/free-port.js';
 import { serve } from '../api/nest/serve.js';
 import { advice, allVersions, Fixture } from './fixtures.js';
@@ -22,55 +23,60 @@ const client = { regions: { us: 'http://127.0.0.1:1' }, nearest: 'us', direct: f
 
 /** Each handler returns a new id, which depends on the same content as the mutation ids of its request. */
 async function startService(deployment?: 'europe') {
-  const newId = () => sessions.current(deployment).newId();
-
   @Controller()
   class Orders {
     @Post('orders')
     @UseInterceptors(AnyFilesInterceptor())
-    create() {
-      return newId();
+    create(@AtollSession() session: Session<unknown>) {
+      return session.newId();
     }
 
     @Post('streams')
-    async stream(@Req() request: { toArray(): Promise<unknown> }) {
+    async stream(@Req() request: { toArray(): Promise<unknown> }, @AtollSession() session: Session<unknown>) {
       await request.toArray();
-      return newId();
+      return session.newId();
     }
 
     @Post('digests')
-    digest(@Req() request: object) {
+    digest(@Req() request: object, @AtollSession() session: Session<unknown>) {
       sessions.setBodyDigest(request, 'a digest');
-      return newId();
+      return session.newId();
     }
 
     @Post('jobs')
     run() {
-      return sessions.run({ key, user, content: { file: Buffer.from('a'), tags: new Set(['a']) } }, newId);
+      const job = { key, user, content: { file: Buffer.from('a'), tags: new Set(['a']) } };
+      return deployment
+        ? app
+            .get<AtollSessions<unknown, 'europe'>>(AtollSessions)
+            .run(job, (sessionIn) => sessionIn(deployment).newId())
+        : sessions.run(job, (session) => session.newId());
     }
 
     @Post('retries')
-    retry() {
-      const other = sessions.current(deployment && 'global');
-      return other.retry('a purpose', async () => newId());
+    retry(
+      @AtollSession() session: Session<unknown>,
+      @AtollSession(deployment && 'global') other: Session<unknown>,
+    ) {
+      return other.retry('a purpose', async () => session.newId());
     }
 
     @Post('tokens')
-    tokens() {
-      return sessions.current(deployment).token;
+    tokens(@AtollSession() session: Session<unknown>) {
+      return session.token;
     }
 
     @GrpcMethod('Likes')
-    guarded() {
-      return { id: newId() };
+    guarded(@AtollSession() session: Session<unknown>) {
+      return { id: session.newId() };
     }
   }
 
   @Resolver()
   class Mutations {
     @Mutation('create')
-    create() {
-      return newId();
+    create(@AtollSession() session: Session<unknown>) {
+      return session.newId();
     }
   }
 

@@ -88,7 +88,8 @@ async function post(site: Site, url: string, tenant: string, body: object) {
 async function homesOf(tenant: string): Promise<readonly string[]> {
   const homes: string[] = [];
   for (const home of ['europe', 'america'])
-    if ((await clientOf('us', home).session().entities('cart').read(`${tenant}:ada`)).value) homes.push(home);
+    if ((await clientOf('us', home).session({ detached: true }).entities('cart').read(`${tenant}:ada`)).value)
+      homes.push(home);
   return homes;
 }
 
@@ -99,7 +100,7 @@ it('stores nothing for a tenant that has not signed up', async () => {
 
 it('rejects a tenant while it moves, and then writes to its new home', async () => {
   await post('us', '/sign-up', 'mover', { home: 'america' });
-  const directory = clientOf('us', 'global').session().entities('tenant');
+  const directory = clientOf('us', 'global').session({ detached: true }).entities('tenant');
   const status = async () => (await post('us', '/coupon', 'mover', { coupon: 'MAY' })).status;
   await directory.update('mover', { moving: true } as never);
   await directory.read('mover');

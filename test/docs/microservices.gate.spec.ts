@@ -40,16 +40,19 @@ let failsAfterWrite = false;
 
 @nest.Controller()
 class CartsController {
-  constructor(@nest.Inject(CartsService) private readonly service: { add(line: object): Promise<void> }) {}
+  constructor(
+    @nest.Inject(CartsService)
+    private readonly service: { add(session: object, line: object): Promise<void> },
+  ) {}
 
   @nest.Post('lines')
-  post(@nest.Body() line: object) {
-    return this.add(line);
+  post(@nest.Body() line: object, @atollNest.AtollSession() session: object) {
+    return this.add(line, session);
   }
 
   @GrpcMethod('Carts')
-  async add(line: object) {
-    await this.service.add(line);
+  async add(@microservices.Payload() line: object, @atollNest.AtollSession() session: object) {
+    await this.service.add(session, line);
     if (failsAfterWrite) throw new Error('the callee fails after its write');
     return {};
   }
@@ -70,7 +73,7 @@ let carts: App;
 const gifts = {} as Record<'HTTP' | 'gRPC' | 'messages', App>;
 const regionUrls: Record<string, string> = {};
 
-const clientOf = (app: App) => app.get<atollClient.AtollClient<atollSchema.Atoll>>(atollNest.ATOLL_CLIENT);
+const clientOf = (app: App) => app.get<atollNest.InjectedClient<atollSchema.Atoll>>(atollNest.ATOLL_CLIENT);
 
 async function start(
   nearest: string,
@@ -144,7 +147,7 @@ async function post(app: App, url: string, key: string, body = {}) {
 
 /** The cart in eu, with all writes of us. */
 async function cartOf(id: string) {
-  const session = clientOf(carts).session({ token: await clientOf(gifts.HTTP).barrier() });
+  const session = clientOf(carts).session({ token: await clientOf(gifts.HTTP).barrier(), detached: true });
   return (await session.entities('cart').read(id, { consistency: 'session' })).value;
 }
 

@@ -1,14 +1,8 @@
 import { Body, Controller, Get, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
 import { z } from 'zod';
-import {
-  AtollError,
-  type AtollClient,
-  type ConflictPage,
-  type ConflictSide,
-  type Session,
-} from '@atoll/client';
+import { AtollError, type ConflictPage, type ConflictSide, type Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
-import { AtollSession, InjectAtoll } from '@atoll/nestjs';
+import { AtollSession, InjectAtoll, type InjectedClient } from '@atoll/nestjs';
 import { isDeleted, isOfTeam, type Boards, type Overwritten, type User } from '../model.js';
 
 export const REGION_CLIENT = Symbol('region client');
@@ -37,7 +31,7 @@ const toggle = (session: Session<Boards>, id: string, toggles: number) =>
 @Controller('cards')
 export class CardsController {
   constructor(
-    @InjectAtoll() private readonly atoll: AtollClient<Boards>,
+    @InjectAtoll() private readonly atoll: InjectedClient<Boards>,
     @Inject(REGION_CLIENT) private readonly region: RegionClient,
   ) {}
 
@@ -123,7 +117,7 @@ export class CardsController {
   }
 
   private async read(id: string, user: User) {
-    const { value } = await this.atoll.session().card.read(id);
+    const { value } = await this.atoll.session({ detached: true }).card.read(id);
     if (value === null || !isOfTeam(id, user)) throw new HttpException('This card does not exist.', 404);
     return value;
   }

@@ -1,7 +1,7 @@
 import { Controller, Get, Headers, Inject, Param, Post, Query, Sse } from '@nestjs/common';
 import { GrpcMethod, Payload } from '@nestjs/microservices';
-import { callHttp, serverTime, type AtollClient, type Session } from '@atoll/client';
-import { AtollSession, InjectAtoll, sse } from '@atoll/nestjs';
+import { callHttp, serverTime, type Session } from '@atoll/client';
+import { AtollSession, InjectAtoll, sse, type InjectedClient } from '@atoll/nestjs';
 import type schema from '../atoll.config';
 import type { NewOrder } from './orders.grpc';
 
@@ -12,7 +12,7 @@ export const SHOP_URL = Symbol('shop URL');
 @Controller()
 export class OrdersController {
   constructor(
-    @InjectAtoll() private readonly atoll: AtollClient<Shop>,
+    @InjectAtoll() private readonly atoll: InjectedClient<Shop>,
     @Inject(SHOP_URL) private readonly shopUrl: string,
   ) {}
 
@@ -57,6 +57,6 @@ export class OrdersController {
 
   @Sse('orders/:id/live')
   live(@Param('id') id: string, @Headers('last-event-id') after?: string) {
-    return sse(this.atoll.session({ token: after }).order.follow(id));
+    return sse(this.atoll.session({ token: after, detached: true }).order.follow(id));
   }
 }

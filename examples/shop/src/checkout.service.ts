@@ -6,7 +6,8 @@ import {
   UnprocessableEntityException,
 } from '@nestjs/common';
 import type { ClientGrpc } from '@nestjs/microservices';
-import { AtollSessions, callGrpc } from '@atoll/nestjs';
+import type { Session } from '@atoll/client';
+import { callGrpc } from '@atoll/nestjs';
 import type schema from '../atoll.config';
 import type { NewOrder, OrdersClient } from '../orders/orders.grpc';
 
@@ -30,10 +31,7 @@ const isRejection = (error: unknown) =>
 export class CheckoutService {
   private readonly orders: OrdersClient;
 
-  constructor(
-    @Inject(AtollSessions) private readonly sessions: AtollSessions<typeof schema>,
-    @Inject(ORDERS) client: ClientGrpc,
-  ) {
+  constructor(@Inject(ORDERS) client: ClientGrpc) {
     this.orders = client.getService<OrdersClient>('Orders');
   }
 
@@ -41,8 +39,7 @@ export class CheckoutService {
    * Creates the order. Of several requests for one cart, only one succeeds. The others fail, and give their
    * units back.
    */
-  async checkOut(order: NewOrder) {
-    const shopper = this.sessions.current();
+  async checkOut(shopper: Session<typeof schema>, order: NewOrder) {
     const units = Object.entries(order.lines).map(([id, by]) => ({ type: 'stock', id, field: 'units', by }));
     await shopper.take(`order ${order.id}`, units, {
       work: () =>

@@ -162,7 +162,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
   }
 }
 
-/** Browsers share lists and queues, so the request of one user can run the rules for another. */
+/** Browsers share lists and queues, which must not keep the request that has created them in memory. */
 function outsideRequest<T>(work: () => T): T {
   return currentScope.run(undefined, work);
 }

@@ -1,9 +1,9 @@
 import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
-import { Controller, Inject, Param, Post } from '@nestjs/common';
+import { Controller, Param, Post } from '@nestjs/common';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { AtollError, type Session } from '@atoll/client';
-import { AtollModule, AtollSession, AtollSessions } from '@atoll/nestjs';
+import { AtollModule, AtollSession } from '@atoll/nestjs';
 import { apiServerStartMillisMax, MemoryApiServers } from '../memory-api-servers.js';
 import { apiSchema } from '../schema.js';
 import { platforms, serve } from './serve.js';
@@ -22,8 +22,6 @@ afterAll(() => servers?.stop(), apiServerStartMillisMax);
 
 @Controller()
 class ViewsController {
-  constructor(@Inject(AtollSessions) private readonly sessions: AtollSessions<Shop>) {}
-
   @Post('call/:id')
   async repeatCall(@Param('id') id: string, @AtollSession() { cart }: Session<Shop>) {
     let wasIncomplete = false;
@@ -40,15 +38,19 @@ class ViewsController {
   }
 
   @Post('handler/:id')
-  async repeatHandler(@Param('id') id: string) {
+  async repeatHandler(
+    @Param('id') id: string,
+    @AtollSession('global') global: Session<Shop>,
+    @AtollSession('europe') europe: Session<Shop>,
+  ) {
     let runs = 0;
-    for (const deployment of ['global', 'europe'])
-      await this.sessions.current(deployment).retry('view', async () => {
-        await this.sessions.current('europe').cart.update(id, view);
+    for (const session of [global, europe])
+      await session.retry('view', async () => {
+        await europe.cart.update(id, view);
         runs += 1;
         if (runs % 2 === 1) throw new AtollError('unavailable', 'no response', { retryable: true });
       });
-    return { runs, views: (await this.sessions.current('europe').cart.read(id)).value?.views };
+    return { runs, views: (await europe.cart.read(id)).value?.views };
   }
 }
 

@@ -7,7 +7,6 @@ import {
   Body,
   Catch,
   Controller,
-  Inject,
   Injectable,
   Logger,
   Module,
@@ -33,20 +32,16 @@ import { ExpressAdapter } from '@nestjs/platform-express';
 import { AsyncSubject, firstValueFrom, mergeMap, of, type Observable } from 'rxjs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AtollError, type Session } from '@atoll/client';
-import { contextOf } from '@atoll/client/internal';
 import {
-  ATOLL_CLIENT,
   AtollModule,
   AtollSession,
   AtollSessions,
-  LiveController,
   OnChange,
   type AtollDeploymentsOptions,
   type AtollModuleOptions,
-  type LiveRules,
 } from '@atoll/nestjs';
 import { sendRequest } from '../http-client.js';
-import { like, update, type LiveSchema } from '../live/live-schema.js';
+import { like, type LiveSchema } from '../live/live-schema.js';
 import { likeRegions } from './like-regions.js';
 import { platforms, serve } from './serve.js';
 
@@ -67,12 +62,11 @@ let base: string;
 let sessions: AtollSessions<LiveSchema>;
 let id: string;
 /** Each test supplies the code of the application. */
-let middleware: (next: () => void) => unknown;
+let middleware: (next: () => void, request: object) => unknown;
 let beforeSignIn: (request: Request) => unknown;
 let handler: (request: Request, given: Session<LiveSchema>) => unknown;
 let rawHandler: (request: IncomingMessage, response: ServerResponse) => unknown;
 let intercept: (handle: () => Observable<unknown>) => Observable<unknown> | Promise<Observable<unknown>>;
-let rule: () => unknown;
 let lastToken: string | undefined;
 
 beforeEach(() => {
@@ -83,17 +77,12 @@ beforeEach(() => {
   lastToken = undefined;
 });
 
-@Injectable()
-class Likes {
-  constructor(@Inject(AtollSessions) readonly sessions: AtollSessions<LiveSchema>) {}
-
-  async add(): Promise<void> {
-    await this.sessions.current().item.update(id, { likes: { increment: 1 } });
-    lastToken = this.sessions.current().token;
-  }
+async function likeIn(session: Session<LiveSchema>): Promise<void> {
+  await session.item.update(id, { likes: { increment: 1 } });
+  lastToken = session.token;
 }
 
-const write = () => app.get(Likes).add();
+const write = async (request: object) => likeIn(await sessions.resolve(request));
 const outcomeOf = (work: () => unknown) => (async () => work())().then(() => 'ok', String);
 
 class SignIn {
@@ -111,7 +100,7 @@ class SignIn {
 @Catch()
 class WritingFilter {
   async catch(_: unknown, host: ArgumentsHost) {
-    await write();
+    await write(host.switchToHttp().getRequest());
     host.switchToHttp().getResponse().status(418).send();
   }
 }
@@ -132,8 +121,8 @@ class Routes {
   }
 
   @Post('stamped')
-  stamped(@Body(stamp) _: object) {
-    return write();
+  stamped(@Body(stamp) _: object, @Req() request: Request) {
+    return write(request);
   }
 
   @Post('intercepted')
@@ -143,20 +132,20 @@ class Routes {
   }
 
   @Post('send')
-  async send(@Res() response: { send(): void }) {
-    await write();
+  async send(@Res() response: { send(): void }, @Req() request: Request) {
+    await write(request);
     response.send();
   }
 
   @Post('redirect')
   @Redirect('/elsewhere')
-  redirect() {
-    return write();
+  redirect(@Req() request: Request) {
+    return write(request);
   }
 
   @Post('file')
-  async file() {
-    await write();
+  async file(@Req() request: Request) {
+    await write(request);
     return new StreamableFile(Buffer.from('file'));
   }
 
@@ -168,25 +157,17 @@ class Routes {
 
   /** Nest sends the headers of a stream without waiting for its handler. */
   @Sse('events')
-  @UseGuards({ canActivate: () => write().then(() => true) })
+  @UseGuards({ canActivate: (context) => write(context.switchToHttp().getRequest()).then(() => true) })
   events() {
     return of({ data: 'event' });
   }
 }
 
-@Controller('live')
-@UseGuards(SignIn)
-class Live extends LiveController<LiveSchema> {
-  readonly rules: LiveRules<LiveSchema> = {
-    item: { read: () => Boolean(rule()), change: () => Boolean(rule()) },
-  };
-}
-
-@Module({ controllers: [Routes, Live], providers: [Likes] })
+@Module({ controllers: [Routes] })
 class Feature {
   configure(consumer: MiddlewareConsumer) {
     consumer
-      .apply((_request: unknown, _response: unknown, next: () => void) => middleware(next))
+      .apply((request: object, _response: unknown, next: () => void) => middleware(next, request))
       .forRoutes(Routes);
   }
 }
@@ -196,7 +177,7 @@ function useApp(platform: (typeof platforms)[number], options: AtollModuleOption
     const imports = [Feature, AtollModule.forRoot(options)];
     ({ app, base } = await serve(platform, { imports }, (created) => created.setGlobalPrefix('api')));
     base += '/api';
-    ({ sessions } = app.get(Likes));
+    sessions = app.get(AtollSessions);
   });
   afterAll(() => app?.close());
 }
@@ -233,39 +214,10 @@ const sharedObjects: [string, () => CallBack][] = [
   ],
 ];
 
-describe.each(sharedObjects)('a callback of %s', (_, create) => {
-  useApp('express', { ...europe.options, user });
-  const likeIn = (session: Session<LiveSchema>) => session.item.change(id, like);
-  async function writersWith(callbackOf: (request: Request) => () => Promise<unknown>) {
-    const callBack = create();
-    const both = Promise.withResolvers<void>();
-    let ended = 0;
-    // No request ends before both callbacks have run.
-    handler = async (request) => {
-      await callBack(callbackOf(request)).finally(() => (ended += 1) === 2 && both.resolve());
-      await both.promise;
-    };
-    await Promise.all([post(), post('', { 'x-user': 'bob' })]);
-    return new Set(await europe.writersOf(id));
-  }
-
-  it('gets the session of another request from current(), as the limits say', async () => {
-    expect((await writersWith(() => write)).size).toBe(1);
-  });
-
-  it.each<[string, Parameters<typeof writersWith>[0]]>([
-    ['a session that was taken before', () => likeIn.bind(undefined, sessions.current())],
-    ['AsyncLocalStorage.bind', () => AsyncLocalStorage.bind(write)],
-    ['resolve', (request) => async () => likeIn(await sessions.resolve(request))],
-  ])('writes for its own user with %s', async (_way, callbackOf) => {
-    expect(await writersWith(callbackOf)).toEqual(new Set(['ada', 'bob']));
-  });
-});
-
 describe.each(platforms)('a request on %s', (platform) => {
   useApp(platform, { ...europe.options, user });
 
-  it('gives a singleton its token, key and user', async () => {
+  it('gives a provider its token, key and user', async () => {
     await post();
     expect((await post()).headers.get('atoll-session')).toBe(lastToken);
     expect(await europe.writersOf(id)).toEqual(['ada']);
@@ -273,35 +225,36 @@ describe.each(platforms)('a request on %s', (platform) => {
 
   it('has one session in middleware, guards and the handler', async () => {
     const seen: unknown[] = [];
-    middleware = (next) => seen.push(sessions.current()) && next();
-    beforeSignIn = () => seen.push(sessions.current());
-    handler = async (request, given) => seen.push(given, sessions.current(), await sessions.resolve(request));
+    middleware = async (next, request) => seen.push(await sessions.resolve(request)) && next();
+    beforeSignIn = async (request) => seen.push(await sessions.resolve(request));
+    handler = async (request, given) => seen.push(given, await sessions.resolve(request));
     await post();
-    expect([seen.length, new Set(seen).size]).toEqual([5, 1]);
+    expect([seen.length, new Set(seen).size]).toEqual([4, 1]);
   });
 
   it('lets a guard read what the user has just written, before the user is known', async () => {
-    beforeSignIn = async () =>
-      sessions.current().token !== undefined &&
-      (await sessions.current().item.read(`far-${id}`)).value?.likes === 1;
+    beforeSignIn = async (request) => {
+      const { token, item } = await sessions.resolve(request);
+      return token !== undefined && (await item.read(`far-${id}`)).value?.likes === 1;
+    };
     expect((await post('', { 'atoll-session': await europe.likeFarAway(`far-${id}`) })).status).toBe(201);
     expect(await europe.writersOf(id)).toEqual(['ada']);
   });
 
   it('forgets that a guard has tried to write without a user', async () => {
-    beforeSignIn = async () => (await outcomeOf(write)) !== 'ok';
+    beforeSignIn = async (request) => (await outcomeOf(() => write(request))) !== 'ok';
     await post();
     expect(await europe.writersOf(id)).toEqual(['ada']);
   });
 
   it.each([
-    ['a write', write],
-    ['newId', () => sessions.current().newId()],
+    ['a write', likeIn],
+    ['newId', (session: Session<LiveSchema>) => session.newId()],
   ])('rejects another user after %s', async (_, first) => {
-    handler = async (request) => {
-      await first();
+    handler = async (request, given) => {
+      await first(given);
       request.user!.id = 'bob';
-      return outcomeOf(write);
+      return outcomeOf(() => likeIn(given));
     };
     for (const { body } of [await post(), await sendRequest(base, { url: '' })])
       expect(body.result).toContain('the user of this request has changed');
@@ -318,7 +271,7 @@ describe.each(platforms)('a request on %s', (platform) => {
     'returns the token of its last write through /%s',
     async (path) => {
       rawHandler = (request, response) =>
-        void request.on('end', () => void write().finally(() => response.end())).resume();
+        void request.on('end', () => void write(request).finally(() => response.end())).resume();
       const response = await fetch(`${base}/${path}`, {
         method: path === 'events' ? 'GET' : 'POST',
         redirect: 'manual',
@@ -329,7 +282,7 @@ describe.each(platforms)('a request on %s', (platform) => {
   );
 
   it('returns the token of a guard that writes and then denies access', async () => {
-    beforeSignIn = () => write().then(() => false);
+    beforeSignIn = (request) => write(request).then(() => false);
     const { status, headers } = await sendRequest(base, { url: '' });
     expect([status, headers.get('atoll-session')]).toEqual([403, lastToken]);
   });
@@ -345,11 +298,11 @@ describe.each(platforms)('a request on %s', (platform) => {
   it.each(['has responded', 'has lost its caller'])('continues while a handler that %s runs', async (how) => {
     const caller = new AbortController();
     const outcome = new Promise((resolve) => {
-      rawHandler = async (_, response) => {
+      rawHandler = async (request, response) => {
         if (how === 'has responded') response.end();
         else caller.abort();
         await once(response, 'close');
-        resolve(await outcomeOf(write));
+        resolve(await outcomeOf(() => write(request)));
       };
     });
     await fetch(`${base}/raw`, { method: 'POST', signal: caller.signal }).catch(() => undefined);
@@ -369,9 +322,19 @@ describe.each(platforms)('a request on %s', (platform) => {
     await expect.poll(() => String(log.mock.calls)).toMatch(/Routes.raw failed .*too few regions/);
   });
 
-  it('takes the session of a run that its interceptor starts, but not of another run', async () => {
-    intercept = (handle) => sessions.run({ user: 'own' }, handle);
-    await post('/intercepted');
+  it.each<[string, typeof intercept]>([
+    ['returns', (handle) => sessions.run({ user: 'own' }, handle)],
+    ['awaits', async (handle) => of(await sessions.run({ user: 'own' }, () => firstValueFrom(handle())))],
+    ['nests', (handle) => sessions.run({ user: 'own' }, () => sessions.run({ user: 'inner' }, handle))],
+  ])('fails if its interceptor %s the handler in a run', async (_, inRun) => {
+    using log = vi.spyOn(Logger.prototype, 'error');
+    intercept = inRun;
+    expect((await post('/intercepted')).status).toBe(500);
+    expect(String(log.mock.calls)).toContain('call run in the handler');
+    expect(await europe.writersOf(id)).toEqual([]);
+  });
+
+  it('keeps its own session if a job resumes it', async () => {
     const ended = Promise.withResolvers<void>();
     const job = sessions.run({ user: 'job' }, () => {
       intercept = AsyncLocalStorage.snapshot();
@@ -380,41 +343,21 @@ describe.each(platforms)('a request on %s', (platform) => {
     await post('/intercepted');
     ended.resolve();
     await job;
-    expect((await europe.writersOf(id)).toSorted()).toEqual(['ada', 'own']);
+    expect(await europe.writersOf(id)).toEqual(['ada']);
   });
 
   it('has ended for code that it leaves behind, whose own session still works', async () => {
     const responded = Promise.withResolvers<void>();
     let outcomes: Promise<string[]> | undefined;
-    handler = (_, held) => {
+    handler = (request, held) => {
       outcomes = responded.promise.then(() =>
-        Promise.all([write, () => held.item.change(id, like)].map(outcomeOf)),
+        Promise.all([() => write(request), () => held.item.change(id, like)].map(outcomeOf)),
       );
     };
     await post();
     responded.resolve();
     expect(await outcomes).toEqual([namesRun, 'ok']);
     expect(await europe.writersOf(id)).toEqual(['ada']);
-  });
-
-  it('does not lend its session to a shared feed that it opens', async () => {
-    handler = () =>
-      new Promise((resolve) => {
-        const stop = contextOf(app.get(ATOLL_CLIENT)).feeds.listen('room', {
-          needsValues: false,
-          onOpen: () => resolve(outcomeOf(write).finally(stop)),
-          onChangeNotification: () => undefined,
-          onEnd: resolve,
-        });
-      });
-    expect((await post()).body.result).toEqual(namesRun);
-  });
-
-  it('does not lend its session to the rules for browsers', async () => {
-    const outcomes: Promise<string>[] = [];
-    rule = () => outcomes.push(outcomeOf(() => sessions.current()));
-    await post('/live/sync', {}, { user: 'ada', type: 'item', id, after: {}, changes: [update(like)] });
-    expect([...new Set(await Promise.all(outcomes))]).toEqual([namesRun]);
   });
 });
 
@@ -428,6 +371,7 @@ describe.each(platforms)('several deployments on %s', (platform) => {
   };
   useApp(platform, { deployments, user, deploymentOf: async (request) => homeOf(request) });
   const writeHome = async (request: object) => (await sessions.resolve(request)).item.change(id, like);
+  const jobs = () => app.get<AtollSessions<LiveSchema, 'europe' | 'america'>>(AtollSessions);
   const writers = () => Promise.all([europe.writersOf(id), america.writersOf(id)]);
 
   it('keep 200 concurrent requests apart, although one of them resumes all others', async () => {
@@ -439,7 +383,8 @@ describe.each(platforms)('several deployments on %s', (platform) => {
     const ofGuard = new Map<Request, unknown>();
     homeOf = (request) => request.user!.home;
     middleware = (next) => waiting.push(next) === callers.length && waiting.forEach((resume) => resume());
-    beforeSignIn = (request) => ofGuard.set(request, sessions.current(String(request.headers['x-home'])));
+    beforeSignIn = async (request) =>
+      ofGuard.set(request, await sessions.resolve(request, String(request.headers['x-home'])));
     handler = async (request, given) => {
       await (await sessions.resolve(request)).item.change(user(request), like);
       const isOwn = given === ofGuard.get(request) && given === (await sessions.resolve(request));
@@ -487,9 +432,24 @@ describe.each(platforms)('several deployments on %s', (platform) => {
   it('have no default in a job', async () => {
     for (const request of [undefined as never, {}])
       await expect(sessions.run({ user: 'job' }, () => writeHome(request))).rejects.toThrow('a job has none');
-    await expect(sessions.run({ user: 'job' }, write)).rejects.toThrow('await resolve(request)');
-    await sessions.run({ user: 'job' }, () => sessions.current('america').item.change(id, like));
-    expect(await writers()).toEqual([[], ['job']]);
+    await expect(sessions.run({ user: 'job' }, likeIn)).rejects.toThrow(
+      "(sessionIn) => sessionIn('europe').item",
+    );
+    for (const name of [undefined, 'asia'])
+      await expect(jobs().run({ user: 'job' }, (sessionIn) => sessionIn(name as never))).rejects.toThrow(
+        'there is no default',
+      );
+    expect(await writers()).toEqual([[], []]);
+  });
+
+  it('give a job one session in each, whose retry takes no effect', async () => {
+    for (const _ of ['first', 'retry'])
+      await jobs().run({ user: 'job', key: id }, async (sessionIn) => {
+        expect(sessionIn('america')).toBe(sessionIn('america'));
+        await likeIn(sessionIn('america'));
+        await likeIn(sessionIn('europe'));
+      });
+    expect(await writers()).toEqual([['job'], ['job']]);
   });
 });
 
@@ -513,14 +473,9 @@ it('keeps two applications on one Express server apart', async () => {
 describe('a job', () => {
   useApp('fastify', { ...europe.options, user });
 
-  it('has a session only inside run, and takes effect once per key and content', async () => {
-    expect(await outcomeOf(write)).toEqual(namesRun);
-    for (const content of ['a', 'a', 'b']) await sessions.run({ key: id, user: 'job', content }, write);
+  it('takes effect once per key and content', async () => {
+    for (const content of ['a', 'a', 'b']) await sessions.run({ key: id, user: 'job', content }, likeIn);
     expect(await europe.writersOf(id)).toEqual(['job', 'job']);
-    const ended = Promise.withResolvers<void>();
-    const [late] = await sessions.run({ user: 'job' }, () => [ended.promise.then(() => outcomeOf(write))]);
-    ended.resolve();
-    expect(await late).toEqual(namesRun);
   });
 
   it('tells bytes and collections apart, and rejects content that it cannot read', async () => {
@@ -528,17 +483,17 @@ describe('a job', () => {
       new TextEncoder().encode(text).buffer,
       new Set([text]),
     ]);
-    for (const content of contents) await sessions.run({ key: id, user: 'job', content }, write);
+    for (const content of contents) await sessions.run({ key: id, user: 'job', content }, likeIn);
     expect(await europe.writersOf(id)).toHaveLength(4);
     for (const file of [new Blob(['a']), new Blob(['a']).stream(), Promise.resolve('a')])
-      await expect(sessions.run({ key: id, user: 'job', content: { file } }, write)).rejects.toThrow(
+      await expect(sessions.run({ key: id, user: 'job', content: { file } }, likeIn)).rejects.toThrow(
         'JSON or bytes',
       );
   });
 
   it('continues the session of its token', async () => {
     const token = await europe.likeFarAway(id);
-    const { value } = await sessions.run({ token, user: null }, () => sessions.current().item.read(id));
+    const { value } = await sessions.run({ token, user: null }, ({ item }) => item.read(id));
     expect(value?.likes).toBe(1);
   });
 });

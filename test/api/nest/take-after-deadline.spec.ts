@@ -25,8 +25,8 @@ it('take keeps the last unit if a gRPC call ends during the payment, and logs wh
   @Controller()
   class Checkout {
     @GrpcMethod('Carts', 'View')
-    checkOut(_cart: object, _metadata: Metadata, call: EventEmitter) {
-      const shopper = app.get<AtollSessions<typeof apiSchema>>(AtollSessions).current();
+    async checkOut(_cart: object, metadata: Metadata, call: EventEmitter) {
+      const shopper = await app.get<AtollSessions<typeof apiSchema>>(AtollSessions).resolve(metadata);
       return shopper.take('order', [{ type: 'stock', id: 'tea', field: 'units', by: 1 }], {
         async work() {
           const outcome = outcomes.shift();
@@ -52,9 +52,9 @@ it('take keeps the last unit if a gRPC call ends during the payment, and logs wh
   onTestFinished(() => grpc.close());
   const log = vi.spyOn(Logger.prototype, 'error');
   onTestFinished(() => log.mockRestore());
-  const metadata = new Metadata();
-  metadata.set('idempotency-key', 'checkout');
-  const checkOut = () => grpc.getService<Carts>('Carts').view({}, metadata, {});
+  const headers = new Metadata();
+  headers.set('idempotency-key', 'checkout');
+  const checkOut = () => grpc.getService<Carts>('Carts').view({}, headers, {});
   await client('us')
     .session()
     .stock.update('tea', { units: { increment: 1 } });

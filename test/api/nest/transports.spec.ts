@@ -1,5 +1,4 @@
 import 'reflect-metadata';
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import type { Readable } from 'node:stream';
@@ -66,7 +65,7 @@ let sessions: AtollSessions<LiveSchema>;
 let id: string;
 let lastToken: string | undefined;
 let lastStream: grpc.ClientDuplexStream<object, object>;
-let slowHandler: (loseCaller: () => Promise<void>) => Promise<unknown>;
+let slowHandler: (loseCaller: () => Promise<void>, metadata: grpc.Metadata) => Promise<unknown>;
 let caught: unknown[];
 let log: MockInstance;
 const logged = () => String(log.mock.calls);
@@ -79,18 +78,24 @@ beforeEach(() => {
   return () => log.mockRestore();
 });
 
-async function write(session = sessions.current()) {
+async function write(session: Session<LiveSchema>) {
   await session.item.change(id, like);
   lastToken = session.token;
   return { id };
 }
 
-const writeInvalid = () => sessions.current().item.update(id, { list: 5 as never });
-const readLikes = async () => (await sessions.current().item.read(id)).value?.likes;
+const writeFor = async (request: object) => write(await sessions.resolve(request));
+const writeInvalid = ({ item }: Session<LiveSchema>) => item.update(id, { list: 5 as never });
+const readLikes = async ({ item }: Session<LiveSchema>) => (await item.read(id)).value?.likes;
 /** On a slow machine, a read without the token could also find the like. */
 const isLiked = {
-  canActivate: async () => sessions.current().token !== undefined && (await readLikes()) === 1,
+  async canActivate(context: ExecutionContext) {
+    const request = context.getType() === 'rpc' ? context.getArgByIndex(1) : context.getArgByIndex(2).req;
+    const session = await sessions.resolve(request);
+    return session.token !== undefined && (await readLikes(session)) === 1;
+  },
 };
+const writeInRun = () => sessions.run({ key: id, user: 'sender' }, write);
 const inRun = {
   intercept: (_: ExecutionContext, next: CallHandler) =>
     sessions.run({ key: id, user: 'sender' }, () => next.handle()),
@@ -105,8 +110,8 @@ class Items {
   }
 
   @ResolveField('likes')
-  likes() {
-    return readLikes();
+  likes(@AtollSession() session: Session<LiveSchema>) {
+    return readLikes(session);
   }
 
   @Mutation('like')
@@ -116,8 +121,8 @@ class Items {
   }
 
   @Mutation('reject')
-  reject() {
-    return writeInvalid();
+  reject(@AtollSession() session: Session<LiveSchema>) {
+    return writeInvalid(session);
   }
 }
 
@@ -129,8 +134,13 @@ class Sockets {
   }
 
   @SubscribeMessage('run')
+  run() {
+    return writeInRun();
+  }
+
+  @SubscribeMessage('intercepted')
   @UseInterceptors(inRun)
-  run(@AtollSession() session: Session<LiveSchema>) {
+  intercepted(@AtollSession() session: Session<LiveSchema>) {
     return write(session);
   }
 }
@@ -142,14 +152,14 @@ class Messages {
     return write(session);
   }
 
-  @MessagePattern('injected')
-  injected() {
-    return write();
+  @MessagePattern('run')
+  run() {
+    return writeInRun();
   }
 
-  @MessagePattern('run')
+  @MessagePattern('intercepted')
   @UseInterceptors(inRun)
-  run(@AtollSession() session: Session<LiveSchema>) {
+  intercepted(@AtollSession() session: Session<LiveSchema>) {
     return write(session);
   }
 
@@ -167,7 +177,7 @@ class Messages {
   async startConsumer() {
     const { server, client } = await connectTcp(app);
     await server.listen();
-    return firstValueFrom(client.send('injected', {}))
+    return firstValueFrom(client.send('bare', {}))
       .catch(() => 'failed')
       .finally(() => void client.close());
   }
@@ -177,53 +187,53 @@ class Messages {
 class Likes {
   @GrpcMethod()
   @UseGuards(isLiked)
-  guarded() {
-    return write();
+  guarded(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
   }
 
   @GrpcMethod()
-  async ownMetadata(item: object, _: unknown, call: grpc.ServerUnaryCall<object, object>) {
+  async ownMetadata(item: object, metadata: grpc.Metadata, call: grpc.ServerUnaryCall<object, object>) {
     Object.assign(item, { id: randomUUID() });
-    await write();
+    await writeFor(metadata);
     call.sendMetadata(new grpc.Metadata());
     return item;
   }
 
   @GrpcMethod()
-  async fail() {
-    await write();
+  async fail(@AtollSession() session: Session<LiveSchema>) {
+    await write(session);
     throw new AtollError('acks_incomplete', 'not yet', { retryable: true });
   }
 
   @GrpcMethod()
-  slow(_: object, __: unknown, call: EventEmitter) {
+  slow(_: object, metadata: grpc.Metadata, call: EventEmitter) {
     return slowHandler(async () => {
       const cancelled = once(call, 'cancelled');
       lastStream.cancel();
       await cancelled;
-    });
+    }, metadata);
   }
 
   @GrpcMethod()
-  empty() {
-    return write().then(() => EMPTY);
+  empty(@AtollSession() session: Session<LiveSchema>) {
+    return write(session).then(() => EMPTY);
   }
 
   @GrpcStreamMethod()
   each(items: Observable<object>, metadata: grpc.Metadata) {
     sessions.setBodyDigest(metadata, id);
-    return this.unseen(items);
+    return this.unseen(items, metadata);
   }
 
   @GrpcStreamMethod()
-  unseen(items: Observable<object>) {
-    return items.pipe(concatMap(() => write()));
+  unseen(items: Observable<object>, metadata: grpc.Metadata) {
+    return items.pipe(concatMap(() => writeFor(metadata)));
   }
 
   @GrpcStreamCall()
   raw(call: Readable, respond: grpc.sendUnaryData<object>) {
     sessions.setBodyDigest(call, id);
-    call.on('end', () => void write().then((item) => respond(null, item), respond)).resume();
+    call.on('end', () => void writeFor(call).then((item) => respond(null, item), respond)).resume();
   }
 }
 
@@ -344,6 +354,12 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
     expect(await writersOf(id)).toEqual(['sender']);
   });
 
+  it('gives the handler of a message no session of a run that its interceptor starts', async () => {
+    await expect(firstValueFrom(tcp.send('intercepted', {}))).rejects.toMatchObject({ status: 'error' });
+    expect(logged()).toContain('call run in the handler');
+    expect(await writersOf(id)).toEqual([]);
+  });
+
   it('has a session in a WebSocket only inside run', async () => {
     const socket = new WebSocket(base.replace('http', 'ws'));
     onTestFinished(() => socket.close());
@@ -352,8 +368,12 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
       socket.send(JSON.stringify({ event: 'run' }));
       await once(socket, 'message');
     }
-    socket.send(JSON.stringify({ event: 'bare' }));
-    await expect.poll(() => logged() + String(caught)).toContain('AtollSessions.run(');
+    for (const event of ['bare', 'intercepted']) {
+      log.mockClear();
+      caught = [];
+      socket.send(JSON.stringify({ event }));
+      await expect.poll(() => logged() + String(caught)).toContain('in the handler: AtollSessions.run(');
+    }
     expect(await writersOf(id)).toEqual(['sender']);
   });
 
@@ -390,15 +410,15 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
 
   it('keeps the session of a cancelled gRPC call until its handler ends', async () => {
     const outcome = new Promise((resolve) => {
-      slowHandler = (loseCaller) =>
+      slowHandler = (loseCaller, metadata) =>
         loseCaller()
-          .then(() => write())
-          .then(() => resolve(AsyncLocalStorage.bind(() => sessions.current())), resolve);
+          .then(() => writeFor(metadata))
+          .then(() => resolve(metadata), resolve);
     });
     await call('Slow');
-    const current = (await outcome) as () => unknown;
+    const metadata = (await outcome) as grpc.Metadata;
     expect(await writersOf(id)).toEqual(['ada']);
-    expect(current).toThrow('has ended');
+    await expect(sessions.resolve(metadata)).rejects.toThrow('has ended');
   });
 
   it('lets the observable of a cancelled gRPC call complete, or drops it after its first result', async () => {
@@ -416,18 +436,20 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
   it('sells the last unit once if a gRPC caller leaves during the payment, and retries', async () => {
     const stock = { type: 'item', id: `stock-${id}`, field: 'units', by: 1 };
     const inJob = <T>(work: (session: Session<LiveSchema>) => Promise<T>) =>
-      sessions.run({ user: 'clerk' }, () => work(sessions.current()));
+      sessions.run({ user: 'clerk' }, work);
     await inJob(({ item }) => item.update(stock.id, { units: { increment: 1 } }));
-    const checkout = (pay: () => Promise<unknown>) =>
-      sessions
-        .current()
-        .take('order', [stock], { work: () => pay().then(() => write()), isRejection: () => false });
+    const checkout = async (pay: () => Promise<unknown>, metadata: grpc.Metadata) => {
+      const session = await sessions.resolve(metadata);
+      const work = () => pay().then(() => write(session));
+      return session.take('order', [stock], { work, isRejection: () => false });
+    };
     const first = new Promise(
-      (resolve) => (slowHandler = (loseCaller) => checkout(loseCaller).then(resolve, resolve)),
+      (resolve) =>
+        (slowHandler = (loseCaller, metadata) => checkout(loseCaller, metadata).then(resolve, resolve)),
     );
     expect((await call('Slow')).code).toBe(grpc.status.CANCELLED);
     expect(await first).toEqual({ id });
-    slowHandler = () => checkout(() => Promise.resolve());
+    slowHandler = (_, metadata) => checkout(() => Promise.resolve(), metadata);
     expect((await call('Slow')).code).toBe(grpc.status.OK);
     expect(await writersOf(id)).toEqual(['ada']);
     expect((await inJob(({ item }) => item.read(stock.id))).value?.units).toMatchObject({ value: 0 });

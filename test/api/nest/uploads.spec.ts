@@ -41,7 +41,7 @@ let sessions: AtollSessions<LiveSchema>;
 let id: string;
 beforeEach(() => void (id = randomUUID()));
 
-const write = () => sessions.current().item.change(id, like);
+const write = async (request: object) => (await sessions.resolve(request)).item.change(id, like);
 const outcomeOf = (work: () => unknown) => (async () => work())().then(() => 'ok', String);
 const namesDigest = expect.stringContaining('setBodyDigest(request, digest)');
 const stamp = { transform: (body: object = {}) => Object.assign(body, { stamp: randomUUID() }) };
@@ -49,7 +49,7 @@ const stamp = { transform: (body: object = {}) => Object.assign(body, { stamp: r
 interface Service {
   readonly prepare?: (app: INestApplication) => unknown;
   readonly interceptor?: Type<NestInterceptor>;
-  readonly guard?: () => Promise<unknown>;
+  readonly guard?: (request: object) => Promise<unknown>;
   /** Runs in the handler, before its write. */
   readonly read?: (request: FastifyRequest) => unknown;
 }
@@ -59,12 +59,12 @@ async function start(platform: (typeof platforms)[number], { prepare, intercepto
   @Controller()
   class Uploads {
     @Post()
-    @UseGuards({ canActivate: async () => (await guard?.(), true) })
+    @UseGuards({ canActivate: async (context) => (await guard?.(context.switchToHttp().getRequest()), true) })
     @UseInterceptors(...(interceptor ? [interceptor] : []))
     upload(@Req() request: FastifyRequest, @Body(stamp) _: object) {
       return outcomeOf(async () => {
         await read?.(request);
-        await write();
+        await write(request);
       });
     }
   }
@@ -126,7 +126,10 @@ describe('a multipart upload with a key', () => {
     [
       'a guard that reads',
       'express',
-      { interceptor: AnyFilesInterceptor(), guard: () => sessions.current().item.read(id) },
+      {
+        interceptor: AnyFilesInterceptor(),
+        guard: async (request) => (await sessions.resolve(request)).item.read(id),
+      },
     ],
     ...onFastify,
     ['parts in the body', 'fastify', { prepare: withMultipart({ attachFieldsToBody: true }) }],
@@ -150,7 +153,7 @@ describe('a multipart upload with a key', () => {
 
   it('cannot write in a guard, but afterwards in the handler', async () => {
     const ofGuard: string[] = [];
-    const guard = async () => ofGuard.push(await outcomeOf(write));
+    const guard = async (request: object) => ofGuard.push(await outcomeOf(() => write(request)));
     const send = await start('express', { interceptor: FileInterceptor('file'), guard });
     await send([form('a'), form('a'), form('b')]);
     expect(ofGuard).toEqual([namesDigest, namesDigest, namesDigest]);
@@ -215,7 +218,7 @@ describe.each(platforms)('a binary body with a key on %s', (platform) => {
     const outcomes: string[] = [];
     const read = async (request: FastifyRequest) => {
       outcomes.push(await outcomeOf(() => sessions.setBodyDigest(request, undefined as never)));
-      await write();
+      await write(request);
       outcomes.push(await outcomeOf(() => sessions.setBodyDigest(request, 'late')));
     };
     await (
