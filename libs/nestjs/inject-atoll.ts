@@ -16,9 +16,8 @@ export interface InjectedClient<S = unknown> extends Omit<AtollClient<S>, 'sessi
 export function toInjectedClient(client: AtollClient): InjectedClient {
   return {
     ...client,
-    session(given?: SessionOptions & { readonly detached?: true }) {
-      const { detached, ...options } = given ?? {};
-      if (detached !== true && !options.request)
+    session(options?: SessionOptions) {
+      if (options?.detached !== true && !options?.request)
         throw new TypeError(
           "session() of an injected client does not have the request's key and user, so a retry would write twice; take the session as a parameter of the handler, vote(@AtollSession() session), and pass it to your providers. For a session that belongs to no request, write session({ detached: true }), or pass the option request",
         );

@@ -5,7 +5,7 @@ import { createRequire } from 'node:module';
 import { Controller, Headers, Post, Req, type INestApplication } from '@nestjs/common';
 import { AsyncSubject, firstValueFrom, mergeMap } from 'rxjs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import type { AtollClient, Session } from '@atoll/client';
+import { connectAtoll, type AtollClient, type Session } from '@atoll/client';
 import {
   ATOLL_CLIENT,
   AtollDeployments,
@@ -208,5 +208,12 @@ describe('a provider without the session of its request', () => {
       await vote(injected().session({ user: 'bo', detached: true }));
     }
     expect((await writersOf(id)).toSorted()).toEqual(['ada', 'bo', 'bo']);
+  });
+
+  it('works with a client of connectAtoll too, as in a unit test', async () => {
+    const client: InjectedClient<LiveSchema> = connectAtoll<LiveSchema>(options);
+    onTestFinished(() => client.close());
+    await vote(client.session({ user: 'bo', detached: true }));
+    expect(await writersOf(id)).toEqual(['bo']);
   });
 });
