@@ -3,6 +3,8 @@
  * release.
  */
 export { checkedOptions, checkText } from './session/check-arguments.js';
+export type { IsReceived } from './session/operations-of.js';
+export { markReceived, receivedWith } from './session/received-objects.js';
 export { invalidRequest } from './errors.js';
 export { systemClock, type Clock } from './clock.js';
 export { combineRegions, contextOf, createRegionClients } from './connect-atoll.js';

@@ -1,7 +1,7 @@
 import { createParamDecorator, Inject, Injectable, type ExecutionContext } from '@nestjs/common';
 import { isObservable } from 'rxjs';
 import type { Session } from '@atoll/client';
-import { checkedOptions } from '@atoll/client/internal';
+import { checkedOptions, receivedWith } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
 import { captureDigest } from './request-content.js';
 import { scopeOf, scopeOfRequest } from './request-hooks.js';
@@ -113,6 +113,7 @@ export class AtollSessions<S = unknown, Deployment = unknown> {
       deployment: () => undefined,
       route: [],
       bodyDigest: headers.key === undefined ? undefined : captureDigest(content),
+      isReceived: receivedWith(content),
       responseState: () => (isRunning ? 'open' : 'sent'),
     });
     try {

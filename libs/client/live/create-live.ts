@@ -75,7 +75,7 @@ function createObject(tab: LiveTab, entity: EntityRef): object {
     },
     current: () => tab.entity(entity).snapshots.current(),
     update(fields: unknown) {
-      const operations = operationsOf(fields, new Date(tab.environment.wallMillis()).toJSON());
+      const operations = operationsOf(fields, { estimate: new Date(tab.environment.wallMillis()).toJSON() });
       if (operations.length > 0) object.change(operations);
     },
     change: (operations: unknown) => change('update', checkedOperations(operations)),

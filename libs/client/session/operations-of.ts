@@ -40,12 +40,27 @@ const operators = {
   operations: '',
 };
 
+export function isOperatorName(name: string): boolean {
+  return Object.hasOwn(operators, name);
+}
+
+/** True for an object that came with a request. */
+export type IsReceived = (object: object) => boolean;
+
 /**
  * @param estimate what a browser shows for `serverTime()` until the change is saved
- * @throws AtollError `invalid_request` for an object that has no operators, or other properties
+ * @throws AtollError `invalid_request` for an object that has no operators or other properties, or that came
+ *   with a request
  */
-export function operationsOf(fields: unknown, estimate?: string): readonly FieldOperation[] {
+export function operationsOf(
+  fields: unknown,
+  { estimate, isReceived }: { readonly estimate?: string; readonly isReceived?: IsReceived | undefined } = {},
+): readonly FieldOperation[] {
   const convert = (field: string, write: unknown): readonly object[] => {
+    if (isPlainObject(write) && isReceived?.(write))
+      throw invalidRequest(
+        `field "${field}": an object that came with the request is not an operator; store it with { set: … }, or forward operations on purpose with change()`,
+      );
     const given: Readonly<Record<string, unknown>> = isPlainObject(write)
       ? propertiesOf(write)
       : { set: write };
@@ -62,10 +77,14 @@ export function operationsOf(fields: unknown, estimate?: string): readonly Field
         return sortedEntries(argument).flatMap(([key, inner]) =>
           convert(field, inner).map((then) => ({ op, key, then })),
         );
-      return (isList ? [argument].flat() : [argument]).map((one) => ({
-        op: name === 'key' ? 'remove' : op,
-        ...(name ? { [name]: one } : propertiesOf(one as object)),
-      }));
+      return (isList ? [argument].flat() : [argument]).map((one) => {
+        if (name) return { op: name === 'key' ? 'remove' : op, [name]: one };
+        const operation = { op, ...propertiesOf(one as object) };
+        // In `{ splice: body.edit }`, the sender must not choose another operator.
+        if (operation.op !== op && op !== 'operations')
+          throw invalidRequest(`field "${field}": ${op} has no argument "op"; leave it out`);
+        return operation;
+      });
     });
   };
   return sortedEntries(fields).flatMap(([field, write]) =>

@@ -110,11 +110,14 @@ export class OpenTransaction implements RunningTransaction {
     const earlier = this.written.get(key);
     const read = this.received.get(key);
     const isBasedOnRead = read !== undefined && change.create === undefined && !change.delete;
-    const encoded = encodeChange({
-      ...(isBasedOnRead && { basedOn: read }),
-      ...change,
-      id: String(change.id),
-    });
+    const encoded = encodeChange(
+      {
+        ...(isBasedOnRead && { basedOn: read }),
+        ...change,
+        id: String(change.id),
+      },
+      this.context.isReceived,
+    );
     this.written.set(key, copyOf(earlier ? joinChanges(earlier, encoded) : encoded));
   }
 
