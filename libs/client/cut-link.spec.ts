@@ -25,7 +25,11 @@ const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as cons
 const text = () => lastWriterWins(z.string());
 const schema = defineAtoll({
   entities: {
-    user: entity({ ...strong, fields: { email: text(), name: text(), edits: counter() } }),
+    user: entity({
+      ...strong,
+      fields: { handle: text(), name: text(), edits: counter() },
+      unique: { fields: ['handle'], claims: 'claim' },
+    }),
     claim: entity({ ...strong, fields: { owner: text() } }),
     wallet: entity({ ...strong, fields: { units: boundedCounter({ min: 0 }) } }),
     note: entity({ fields: { title: text() } }),
@@ -335,7 +339,7 @@ describe('while eu cannot reach the leader', () => {
   it('unique values are claimed once', async () => {
     const deployment = await afterCut();
     const atoll = deployment.client();
-    const create = (id: string) => atoll.session().unique(unique).create(id, { email: 'a@x.org' });
+    const create = (id: string) => atoll.session().unique(unique).create(id, { handle: 'ada' });
     await deployment.world.run(create('u:1'));
     // Once for the owners, and once for the claims.
     expect(deployment.take().filter((response) => response.endsWith('not_leader'))).toEqual([

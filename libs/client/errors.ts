@@ -10,6 +10,8 @@ export type ClientErrorCode =
   | 'not_converged'
   /** Another entity has a unique value: see `ValueTaken`. */
   | 'value_taken'
+  /** The schema does not declare the fields of `session.unique`, or their claims have another secret. */
+  | 'unique_misconfigured'
   /** An earlier attempt of the same request made the transaction, and an erasure has removed its result. */
   | 'result_erased';
 

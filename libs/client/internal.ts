@@ -26,6 +26,7 @@ export { covers, union } from './live/values.js';
 export * from './live/wire.js';
 export { digestOf, RequestIds } from './request-ids.js';
 export { unchangedFields } from './restore/unchanged-fields.js';
+export { findUniqueObstacle, isUnique } from './restore/unique-fields.js';
 export { isBlankPage, pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export { outsideTrace, traceCall, traceparentOfCall } from './tracing.js';

@@ -25,6 +25,7 @@ const ownFaults: ReadonlySet<string> = new Set([
   'unknown_type',
   'unknown_field',
   'unknown_operation',
+  'unique_misconfigured',
   'entity_damaged',
   'internal',
 ]);

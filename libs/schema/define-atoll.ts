@@ -7,6 +7,7 @@ import { SchemaError } from './schema-error.js';
 import { entity, type EntityOptions, type EntitySchema } from './entity.js';
 import type { Fields, FieldSchema } from './field.js';
 import { defineIndexes } from './indexes.js';
+import { checkClaimTypes } from './unique-fields.js';
 
 /** The entity types of a schema, by name. */
 export type Entities = Readonly<Record<string, EntitySchema>>;
@@ -55,6 +56,7 @@ export function defineAtoll<const E extends Entities>(options: { readonly entiti
   const entityTypes = new Map<string, EntityType>();
   for (const [name, schema] of declared) entityTypes.set(name, entityType(name, schema));
   checkReferences(entityTypes);
+  checkClaimTypes(options.entities);
   return Object.freeze({ [brand]: true, entities: options.entities, entityTypes });
 }
 
@@ -82,6 +84,7 @@ function entityType(name: string, schema: EntitySchema): EntityType {
   }
   const indexes = defineIndexes(name, fields, schema.indexes);
   const events = defineEvents(name, schema.events);
+  const { unique } = schema;
   return {
     name,
     schemaVersion,
@@ -94,7 +97,15 @@ function entityType(name: string, schema: EntitySchema): EntityType {
     ...(indexes.size > 0 && { indexes }),
     ...(events.size > 0 && { events }),
     ...(publish && { publish }),
-    fields: new Map(named.map(([field, declared]) => [field, fieldOf(name, field, declared)])),
+    fields: new Map(
+      named.map(([field, declared]) => [
+        field,
+        {
+          ...fieldOf(name, field, declared),
+          ...(unique?.fields.includes(field) && { claims: unique.claims }),
+        },
+      ]),
+    ),
   };
 }
 

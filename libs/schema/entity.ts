@@ -5,6 +5,7 @@ import { readPublish, type Events } from './events.js';
 import { SchemaError } from './schema-error.js';
 import { hasPolicy, type Fields, type OperationOf, type ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
+import { checkUniqueFields, type UniqueFields } from './unique-fields.js';
 import type { RequiredNames } from './writes.js';
 import type { DeleteRule } from '@atoll/core/events/event.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
@@ -57,6 +58,12 @@ export interface EntityOptions<
    */
   readonly partitionBy?: PartitionRule;
   /**
+   * The string `fields` that must each be unique, and the type of their `claims`
+   * (`docs/guides/unique-values.md`). Only `session.unique` can give such a field a value. Both types must be
+   * strong, and have the same `partitionBy`.
+   */
+  readonly unique?: { readonly fields: readonly NoInfer<keyof F & string>[]; readonly claims: string };
+  /**
    * Events are compacted after this many days, at least 7. Current values stay, but histories, point-in-time
    * reads and feeds reach back only this far (`docs/operating/retention.md`). Default: they are kept for
    * ever.
@@ -97,6 +104,7 @@ export interface EntitySchema<
   readonly acks?: 'local' | '1';
   readonly schemaVersion: number;
   readonly partitionBy?: PartitionRule;
+  readonly unique?: UniqueFields;
   readonly historyDays?: number;
   readonly expires?: true;
   readonly events: V;
@@ -128,6 +136,7 @@ const optionNames: readonly (keyof EntityOptions<Fields>)[] = [
   'consistency',
   'acks',
   'partitionBy',
+  'unique',
   'historyDays',
   'expires',
   'events',
@@ -166,7 +175,7 @@ export function entity<
   checkOptions('entity', options, optionNames);
   checkOptions('partitionBy', options.partitionBy, ['idBefore']);
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
-  const { acks, partitionBy, historyDays, indexes = {} as I, events = {} as V } = options;
+  const { acks, partitionBy, unique, historyDays, indexes = {} as I, events = {} as V } = options;
   const publish = readPublish(options.publish, fields) as EntitySchema<F, C, I, V, P>['publish'];
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
     throw new SchemaError(
@@ -199,6 +208,7 @@ export function entity<
       `partitionBy.idBefore must have 1 to ${separatorLengthMax} characters`,
     );
   }
+  if (unique !== undefined) checkUniqueFields(unique, { fields, consistency, partitionBy });
   return {
     fields,
     indexes,
@@ -207,6 +217,7 @@ export function entity<
     schemaVersion,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
+    ...(unique && { unique }),
     ...(historyDays !== undefined && { historyDays }),
     ...(expires && { expires }),
     events,

@@ -19,6 +19,7 @@ const { client, regionOf, everywhere } = useTwoRegions(
       }),
       cart: entity({ fields }),
       user: entity({ fields, ...strong }),
+      author: entity({ fields, ...strong, unique: { fields: ['name'], claims: 'claim' } }),
       claim: entity({ fields: { owner: lastWriterWins(z.string()) }, ...strong }),
     },
   }),
@@ -81,7 +82,7 @@ describe('a deleted entity of a delete-wins type', () => {
   it('lets session.unique claim a released value again', async () => {
     const users = client('us', steady)
       .session()
-      .unique({ type: 'user', fields: ['name'], claims: 'claim', prefix: 'u:', secret: 's'.repeat(32) });
+      .unique({ type: 'author', fields: ['name'], claims: 'claim', prefix: 'u:', secret: 's'.repeat(32) });
     await users.create('u:1', { name: 'Ada' });
     await users.delete('u:1');
     await users.create('u:1', { name: 'Ada' });

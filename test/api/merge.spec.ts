@@ -18,7 +18,11 @@ const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as cons
 const schema = defineAtoll({
   entities: {
     cart: entity({ fields: { items: union(), lists: addWinsMap(union()), views: counter() } }),
-    user: entity({ fields: { email: lastWriterWins(z.string()), prefs: union() }, ...strong }),
+    user: entity({
+      fields: { email: lastWriterWins(z.string()), prefs: union() },
+      ...strong,
+      unique: { fields: ['email'], claims: 'claim' },
+    }),
     claim: entity({ fields: { owner: lastWriterWins(z.string()) }, ...strong }),
   },
 });

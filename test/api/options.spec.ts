@@ -40,7 +40,7 @@ describe('an option that a call would ignore', { timeout: 60_000 }, () => {
         () => session.stock.follow('tea', options),
         () => session.stock.history('tea', options),
         () => session.stock.conflicts(options),
-        () => session.unique(unique).find('email', 'a', options),
+        () => session.unique(unique).find('handle', 'a', options),
         () => session.stock.update('tea', { name: 'tea' }, options),
         () => session.unique(unique).create('u:1', { email: 'a' }, options),
         () => session.batch([], options),
@@ -123,7 +123,7 @@ describe('an option that a call would ignore', { timeout: 60_000 }, () => {
     await expectInvalid([
       () => session.unique({ ...unique, normalise: String } as never),
       () => session.unique(unique).find('mail' as never, 'a'),
-      () => session.unique(unique).find('email', 'a', { select: ['name'] } as object),
+      () => session.unique(unique).find('handle', 'a', { select: ['name'] } as object),
     ]);
   });
 

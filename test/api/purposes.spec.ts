@@ -90,7 +90,7 @@ describe('the purpose of a write', { timeout: 60_000 }, () => {
   ])('in %s', (_, write) => {
     it('identifies it in any order', async () => {
       const [id, key] = [newId(), newMutationId('us')];
-      await outsideRequest().unique(unique).create(id, { email: id });
+      await outsideRequest().unique(unique).create(id, { email: id, handle: id });
       for (const purposes of ['a', 'cb', 'ba']) {
         const session = sessionOf(key);
         for (const purpose of purposes) await write(session, id, purpose);

@@ -105,7 +105,7 @@ describe('a scan of more entities than it remembers', { timeout: 60_000 }, () =>
           { work, compensate: work, isRejection },
         ),
     ],
-    ['unique', 'user', (session) => session.unique(unique).create('u:1', { email: 'a' })],
+    ['unique', 'user', (session) => session.unique(unique).create('u:1', { email: 'a', handle: 'a' })],
     [
       'transact',
       'claim',

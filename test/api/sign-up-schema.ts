@@ -5,7 +5,7 @@ const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as cons
 
 export const unique = {
   type: 'user',
-  fields: ['email', 'name'],
+  fields: ['handle'],
   claims: 'claim',
   prefix: 'u:',
   secret: 's'.repeat(32),
@@ -19,8 +19,10 @@ export default defineAtoll({
       fields: {
         email: lastWriterWins(z.string(), { required: true }),
         name: lastWriterWins(z.string()),
+        handle: lastWriterWins(z.string()),
         edits: counter(),
       },
+      unique: { fields: unique.fields, claims: unique.claims },
     }),
     claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
   },

@@ -80,7 +80,7 @@ describe('the span of a call', () => {
       await session.item.change('a', { field: 'units', op: 'increment', by: 5 });
       await session.batch([1, 2].map(() => ({ type: 'item', id: 'a', update: liked }) as const));
       await session.entities('item').readMany(Array.from({ length: 501 }, (_, id) => String(id)));
-      await session.unique(unique).create('u:ada', { email: 'ada@example.com' });
+      await session.unique(unique).create('u:ada', { email: 'ada@example.com', handle: 'ada@example.com' });
       await session.transact([{ type: 'user', id: 'u:ada', update: { edits: { increment: 1 } } }]);
       const units = { type: 'item', id: 'a', field: 'units', by: 1 } as const;
       const work = () => session.item.read('a');

@@ -14,6 +14,7 @@ import { defineAtoll, type Atoll } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { useFastClock } from '../fast-clock.js';
 import { like } from './example-data.js';
+import { secretRecordId, uniqueAccounts } from './example-requests.js';
 import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
 import schema from './schema.js';
 
@@ -149,7 +150,7 @@ const ids = new Fixture('derived-ids.json', async () => {
   const { entries } = await us.history({ type: 'item', id: '1' }, {});
   const key = 'us.018bcfe5-6800-7000-8000-000000000001';
   return {
-    claims: claims.entities.map(({ id }) => id),
+    claims: claims.entities.map(({ id }) => id).filter((id) => id !== secretRecordId),
     entity: session.newId(),
     mutations: entries.map(({ mutationId }) => mutationId),
     calls: [session, atoll.session({ request: { key, user: 'ada', content: null } })].map(
@@ -158,6 +159,21 @@ const ids = new Fixture('derived-ids.json', async () => {
     withTime: RequestIds.of({ key, user: 'ada', content: null })?.idOf('a step'),
   };
 });
+
+/** With another id or fingerprint, the right secret is rejected after an upgrade, or a wrong one accepted. */
+const secretRecord = new Fixture('unique-secret.json', async () => {
+  const session = (await startService(schema)).atoll.session();
+  await uniqueAccounts(session).create('users:1', { email: 'ada@example.org' });
+  const { id, value } = await session.claim.read(secretRecordId, { consistency: 'strong' });
+  return { id, value };
+});
+
+it.for(secretRecord.versions)(
+  'records the secret of unique values as protocol version %s does',
+  async (version) => {
+    expect(await secretRecord.produce(), advice.unreadable).toEqual(await secretRecord.read(version));
+  },
+);
 
 it('a browser stores and sends the forms of its protocol version', async () => {
   expect(shapeOf(await browser.produce()), advice.changed).toEqual(shapeOf(await browser.read()));

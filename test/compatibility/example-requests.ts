@@ -37,6 +37,9 @@ export const innerSteps = (session: ExampleSession) => ({
   isRejection: () => false,
 });
 
+/** The record of the secret of `uniqueAccounts`. No retry depends on it, and it has a fixture of its own. */
+export const secretRecordId = 'users:secret.account';
+
 export const uniqueAccounts = (session: ExampleSession) =>
   session.unique({
     type: 'account',
@@ -82,13 +85,15 @@ export async function runRequests(
     sentIds.clear();
     const result = await handle(nextAttempt(), { lose, nextAttempt });
     const events = writesOf(key);
-    const writes = events.map(({ entity, mutation, note = '', resultShare }) => {
-      const ofCommand = events.filter((event) => event.mutation?.id === mutation?.id);
-      const stored = resultShare ? joinResult(ofCommand.map((event) => event.resultShare!)) : '';
-      // The message of an error can change.
-      const detail = note.replace(/^([^:]+: \w+: ).*/s, '$1') + stored;
-      return `${entity.type}/${entity.id} ${mutation?.id} ${mutation?.digest} ${detail}`.trim();
-    });
+    const writes = events
+      .filter(({ entity }) => entity.id !== secretRecordId)
+      .map(({ entity, mutation, note = '', resultShare }) => {
+        const ofCommand = events.filter((event) => event.mutation?.id === mutation?.id);
+        const stored = resultShare ? joinResult(ofCommand.map((event) => event.resultShare!)) : '';
+        // The message of an error can change.
+        const detail = note.replace(/^([^:]+: \w+: ).*/s, '$1') + stored;
+        return `${entity.type}/${entity.id} ${mutation?.id} ${mutation?.digest} ${detail}`.trim();
+      });
     const notStored = [...sentIds].filter((id) => events.every(({ mutation }) => mutation?.id !== id));
     requests[name] = { result: result ?? null, writes: writes.sort(), notStored: notStored.sort() };
   }

@@ -37,6 +37,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2b/merged-events.json': 'c645b930c0bb50ff0352b82ec54294f0bcf7a0b3b9a924b75c77f8da20c7496e',
   'protocol-2b/messages.json': 'ccdea68c02b122a08c4f862ca891a254488a47cf070f36e02950ba09babe9c78',
   'protocol-2b/shard-actors.json': 'ccd881cfc715f6c2b9ad30c7946ac7c27189c23bf43d7e25234ca51f76ea9b40',
+  'protocol-2c/http-api.json.gz': '4510d69753fca11c12a21cf25217144aa1aed48a38d342b8f31fb1c5baa026b3',
+  'protocol-2c/unique-secret.json': 'd1cf587471379990f5f02add9f792b0cd1d19ec93299a13b20ea8f7ecfc12a43',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

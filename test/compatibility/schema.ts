@@ -57,7 +57,11 @@ export default defineAtoll({
     seat: entity({ fields: { likes: counter() } }),
     draft: entity({ fields: { likes: counter(), rank: maxRegister() } }),
     memo: entity({ fields: { likes: counter() } }),
-    account: entity({ ...strong, fields: { likes: counter(), email: lastWriterWins(z.string()) } }),
+    account: entity({
+      ...strong,
+      fields: { likes: counter(), email: lastWriterWins(z.string()) },
+      unique: { fields: ['email'], claims: 'claim' },
+    }),
     claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
   },
 });

@@ -528,3 +528,21 @@ describe('a change of how the keys of a query are normalized', () => {
     });
   });
 });
+
+describe('a unique field', () => {
+  function users(claims?: string): Release {
+    const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
+    const claim = s.entity({ ...strong, fields: { owner: s.lastWriterWins(text) } });
+    const unique = claims === undefined ? {} : ({ unique: { fields: ['email'], claims } } as const);
+    const user = s.entity({ ...strong, fields: { email: s.lastWriterWins(text) }, ...unique });
+    return [...s.defineAtoll({ entities: { user, claim, lock: claim } }).entityTypes.values()];
+  }
+
+  it.each([
+    ['can be declared later', undefined, 'claim', []],
+    ['needs --accept to become an ordinary field', 'claim', undefined, ['needs-accept']],
+    ['keeps the type of its claims', 'claim', 'lock', ['rejected']],
+  ])('%s', (_name, before, after, verdicts) => {
+    expect(changesOf([users(before), users(after)]).map(({ verdict }) => verdict)).toEqual(verdicts);
+  });
+});

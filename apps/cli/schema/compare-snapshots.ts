@@ -255,6 +255,18 @@ function compareField(was: FieldSnapshot | undefined, is: FieldSnapshot, report:
       'Every stored entity without a value shows the new default',
       'Write the earlier default to the entities that must keep it',
     );
+  if (was.claims !== undefined && is.claims === undefined)
+    report.needsAccept(
+      ' is no longer unique',
+      'session.unique fails for it, and other writes can create duplicates',
+      'Keep it in `unique` until no client passes it to session.unique',
+    );
+  else if (was.claims !== undefined && was.claims !== is.claims)
+    report.reject(
+      ` changes the type of its claims from ${show(was.claims)} to ${show(is.claims)}`,
+      'The stored claims are no longer found, so each value can get a second owner',
+      'Keep the type of the claims',
+    );
   if (is.merge && !was.merge)
     report.needsAccept(
       ' now has merge',

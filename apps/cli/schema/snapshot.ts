@@ -52,6 +52,8 @@ export interface FieldSnapshot extends ValueSnapshot {
   /** The entries of the map are `counter({ min: 0 })`. */
   readonly quantities?: true;
   readonly references?: string;
+  /** The field is unique, and its claims have this type. */
+  readonly claims?: string;
   /** The type of the column, if it does not follow from `value`. Views use the input of a value schema. */
   readonly sqlType?: SqlType;
   /** Indexes and filters compare its times as instants. */
@@ -103,7 +105,7 @@ interface PolicyOptions {
   readonly merged?: true;
 }
 
-function fieldSnapshot({ policy, fallback, isRequired, references }: Field): FieldSnapshot {
+function fieldSnapshot({ policy, fallback, isRequired, references, claims }: Field): FieldSnapshot {
   const description = policy.description as unknown as PolicyOptions;
   let innermost = description;
   while (innermost.of) innermost = innermost.of;
@@ -120,6 +122,7 @@ function fieldSnapshot({ policy, fallback, isRequired, references }: Field): Fie
     ...(hasQuantities(definitionOf(policy.description)) && { quantities: true }),
     ...(statuses && { statuses: Object.fromEntries(statuses.map((name, at) => [name, ranks?.[at] ?? at])) }),
     ...(references !== undefined && { references }),
+    ...(claims !== undefined && { claims }),
     ...stored,
     ...(sqlType !== sqlTypeOf(stored?.value) && { sqlType }),
     ...(!description.of && timesOf(policy) && { time: true }),

@@ -30,17 +30,22 @@ export interface Difference {
  * @param present as a read shows it; `null` if the entity does not exist. The changes then create it
  * @param wanted fields as a read shows them. A field that is absent stays as it is, and `null` is the initial
  *   value of any policy
+ * @param fixed fields that must not be written, each with the reason
  */
 export function difference(
   type: EntityTypeDescription,
   present: JsonObject | null,
   wanted: JsonObject,
+  fixed: readonly LeftField[] = [],
 ): Difference {
   const written: FieldSteps[] = [];
   const left: LeftField[] = [];
   for (const field of Object.keys(wanted)) {
     try {
-      written.push([field, stepsOfField(type, field, present, wanted)]);
+      const steps = stepsOfField(type, field, present, wanted);
+      const obstacle = steps.length > 0 && fixed.find((one) => one.field === field);
+      if (obstacle) left.push(obstacle);
+      else written.push([field, steps]);
     } catch (error) {
       if (!(error instanceof UnreachableValue)) throw error;
       left.push({ field, reason: error.message });

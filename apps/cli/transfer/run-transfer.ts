@@ -191,6 +191,13 @@ export async function runUndo(
   const { since, until, caller, apply: applies = false, alone: isAlone = false } = flags;
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
+  const owners = (await region.types()).find(({ fields }) =>
+    Object.values(fields).some(({ claims }) => claims === typeName),
+  );
+  if (owners)
+    throw usage(
+      `${typeName} has the claims of the unique fields of ${owners.name}, and an undo would release values that are in use; change those fields with session.unique`,
+    );
   const writer = new ValueWriter({
     region,
     type,

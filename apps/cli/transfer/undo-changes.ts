@@ -7,7 +7,7 @@ import type {
   EntityTypeDescription,
 } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { pagesOf } from '@atoll/client/internal';
+import { findUniqueObstacle, isUnique, pagesOf } from '@atoll/client/internal';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { undoNoteOf } from '@atoll/core/entity/period-changes.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
@@ -83,9 +83,13 @@ function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
     value: restorable,
     creates: true,
     derivesMutationIds: true,
+    fixed: Object.entries(options.type.fields).flatMap(([field, { claims }]) =>
+      claims === undefined ? [] : { field, reason: isUnique },
+    ),
     note: undoNoteOf(first?.dot ?? ''),
     async findObjection(present, { changes }) {
-      if (present.version === version) return undefined;
+      const obstacle = present.value === null ? findUniqueObstacle(options.type) : undefined;
+      if (obstacle !== undefined || present.version === version) return obstacle;
       // This is read after `present`, so it has every change that the write would replace.
       const [now] = (await listChanged(options, { id })).entities;
       if (now === undefined) return changedMeanwhile;

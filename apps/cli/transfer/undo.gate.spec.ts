@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { retryCall } from '@atoll/client/internal';
+import { combineRegions, retryCall } from '@atoll/client/internal';
 import { OperatingError } from '@atoll/core/errors.js';
 import * as schema from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
@@ -16,6 +16,7 @@ useFastClock();
 
 const { addWinsSet, boundedCounter, counter, entity, lastWriterWins } = schema;
 const fields = { title: lastWriterWins(), tags: addWinsSet(), votes: counter(), body: schema.text() };
+const partitioned = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
 let today = '2026-01-01';
 const futureDay = z.iso.date().refine((day) => day > today);
 const releaseWith = (size: z.ZodType<string, string>) =>
@@ -35,6 +36,12 @@ const releaseWith = (size: z.ZodType<string, string>) =>
       }),
       coat: entity({ fields: { title: lastWriterWins(size, { required: true }), votes: counter() } }),
       card: entity({ fields }),
+      user: entity({
+        ...partitioned,
+        fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() },
+        unique: { fields: ['title'], claims: 'claim' },
+      }),
+      claim: entity({ ...partitioned, fields: { owner: lastWriterWins() } }),
       task: entity({ fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() } }),
       quota: entity({ fields: { units: boundedCounter({ min: 0, max: 10 }) } }),
       page: entity({ fields, onDelete: 'delete-wins' }),
@@ -598,4 +605,31 @@ it('atoll get reads an entity as it was', async () => {
       code: 0,
       out: expect.stringContaining('"first"'),
     });
+});
+
+it('leaves unique fields and their claims alone', { timeout: 60_000 }, async () => {
+  const usersOf = (caller: Caller) =>
+    combineRegions<ReturnType<typeof releaseWith>>([client(caller)], {
+      nearest: 'us',
+      timeoutMillis: waitMillis,
+    })
+      .session()
+      .unique({ type: 'user', fields: ['title'], claims: 'claim', prefix: 'u:', secret: 's'.repeat(32) });
+  for (const id of ['u:1', 'u:2']) await usersOf('app').create(id, { title: id });
+  await usersOf('script').update('u:1', { title: 'renamed', votes: { increment: 1 } });
+  await usersOf('script').delete('u:2');
+  await converged();
+  const selection = '--since 1h --caller script --apply';
+  expect(await undo(`user ${selection}`)).toMatchObject({
+    'u:1': { result: 'reverted', left: [{ field: 'title', reason: expect.stringContaining('is unique') }] },
+    'u:2': { result: 'skipped', reason: expect.stringContaining('required and unique') },
+  });
+  expect([await valueOf('user/u:1'), await valueOf('user/u:2')]).toEqual([
+    { title: 'renamed', votes: 0 },
+    null,
+  ]);
+  expect(await atoll(`undo claim ${selection}`)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('claims of the unique fields of user'),
+  });
 });

@@ -31,6 +31,8 @@ export interface Target {
    * True: equal changes of the same version count once, also if another process sends them to another region.
    */
   readonly derivesMutationIds?: true;
+  /** Fields that must stay as they are. One that differs from `value` is reported as left. */
+  readonly fixed?: readonly LeftField[];
   /** The note of each change. */
   readonly note: string;
   /**
@@ -156,13 +158,13 @@ export class ValueWriter {
 
   private async planChanges(job: Job, present: ListedEntity): Promise<void> {
     const { region, type, isRestoring } = this.options;
-    const { id, value, creates, note, findObjection } = job.target;
+    const { id, value, creates, fixed, note, findObjection } = job.target;
     if (present.quarantined) return reject(job, 'an event of the entity is quarantined');
     if (present.value === null && !creates) return finish(job);
     const planned =
       value === null
         ? { changes: present.value === null ? [] : [[]], left: [] }
-        : difference(type, present.value, value);
+        : difference(type, present.value, value, fixed);
     job.left = planned.left;
     job.wasAbsent ||= present.value === null;
     if (planned.changes.length === 0 && planned.left.length === 0) return finish(job);

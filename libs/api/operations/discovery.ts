@@ -65,6 +65,10 @@ const entityTypes = z
               .string()
               .optional()
               .meta({ description: 'The value is the id of an entity of this type' }),
+            claims: z.string().optional().meta({
+              description:
+                'The field is unique. A transaction that gives it a value must set `owner` of an entity of this type to the id of its entity',
+            }),
           }),
         ),
         indexes: z

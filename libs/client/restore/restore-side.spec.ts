@@ -42,6 +42,7 @@ function restore(
   removed: Conflict['removed'],
   value: JsonObject | null,
   withoutDelete: JsonObject | null = null,
+  declared = type,
 ) {
   const { kept } = edits[0]!;
   const conflict: Conflict = {
@@ -57,7 +58,7 @@ function restore(
     removed,
     withoutDelete,
   };
-  return restoreSide(type, conflict, edits[0]!, { value, version: 'v' });
+  return restoreSide(declared, conflict, edits[0]!, { value, version: 'v' });
 }
 
 const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
@@ -138,5 +139,21 @@ it('does not repeat the removal of a line below 1 that came before an increment'
 it('restores a side that has set a quantity to 0', () => {
   expect(restoreCups({ field: 'cups', path: ['red'] }, { at: 'red', then: { to: 0 } })).toMatchObject({
     operations: [{ key: 'red', then: { op: 'reset', from: 4, to: 0 } }],
+  });
+});
+
+it('leaves a unique field, and does not bring back an entity that requires one', () => {
+  const withEmail = (required: boolean) => ({
+    ...type,
+    fields: { ...type.fields, email: { ...field('last-writer-wins'), claims: 'claim', required } },
+  });
+  const edits = [side('eu', { kept: false, value: { email: 'ada@x.org', title: 'a' } })];
+  expect(restore(edits, null, null, null, withEmail(false))).toMatchObject({
+    operations: [{ field: 'title' }],
+    left: [{ field: 'email', reason: expect.stringContaining('session.unique') }],
+  });
+  expect(restore(edits, null, null, null, withEmail(true))).toMatchObject({
+    kind: 'impossible',
+    reason: expect.stringContaining('required and unique'),
   });
 });

@@ -16,6 +16,7 @@ import {
 import { atKeys, innermost, valueAt } from '@atoll/core/policies/resolve-operation.js';
 import { stepsBetween, type LeftField } from '@atoll/core/policies/steps-between.js';
 import { UnreachableValue } from '@atoll/core/policies/unreachable-value.js';
+import { findUniqueObstacle, isUnique } from './unique-fields.js';
 
 /** The entity as the user saw it. */
 type Present = Pick<ListedEntity, 'value' | 'version'>;
@@ -54,6 +55,10 @@ export function restoreSide(
   present: Present,
 ): Restoration {
   const restoration = restoreDeclared(type, conflict, side, present);
+  if (restoration.kind === 'update' && present.value === null) {
+    const reason = findUniqueObstacle(type);
+    if (reason !== undefined) return { kind: 'impossible', reason };
+  }
   const left = (side.undeclared ?? []).map((field) => ({ field, reason: notDeclared }));
   if (left.length === 0 || restoration.kind === 'outdated') return restoration;
   return 'reason' in restoration
@@ -75,6 +80,9 @@ export function fitToRelease(
   type: EntityTypeDescription | undefined,
 ): Restoration {
   const written = new Set(write.operations.map(({ field }) => field));
+  const unique = [...written].find((field) => propertyOf(type?.fields ?? {}, field)?.claims !== undefined);
+  if (unique !== undefined)
+    return { kind: 'impossible', reason: describeReasons([{ field: unique, reason: isUnique }]) };
   const missing = [...written].filter((field) => !Object.hasOwn(type?.fields ?? {}, field));
   if (missing.length === 0) return write;
   const reason = `the restore goes to ${region}, whose release does not declare it`;
@@ -300,6 +308,7 @@ function planFields(
       // The conflict can come from a region with another release.
       if (declared === undefined) throw new UnreachableValue(notDeclared);
       const own = operationsOf(definitionOf(declared.policy), entry, field);
+      if (own.length > 0 && declared.claims !== undefined) throw new UnreachableValue(isUnique);
       return own.map((operation) => ({ field, ...operation }));
     } catch (error) {
       if (!(error instanceof UnreachableValue)) throw error;

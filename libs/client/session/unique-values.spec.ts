@@ -1,6 +1,6 @@
-import { describe, expect, it, vi } from 'vitest';
-import { newMutationId, ValueTaken } from '@atoll/client';
-import schema, { unique } from '@atoll/test/api/sign-up-schema.js';
+import { beforeAll, describe, expect, it, vi } from 'vitest';
+import { newMutationId, ValueTaken, type Session } from '@atoll/client';
+import schema, { unique } from '@atoll/test/api/unique-schema.js';
 import { useTwoRegions } from '@atoll/test/api/two-regions.js';
 
 const { servers, client, regionOf } = useTwoRegions(schema);
@@ -35,7 +35,9 @@ describe('unique values', { timeout: 60_000 }, () => {
     ]);
     const claims = () =>
       [...servers.databaseOf('us').entities.values()].filter((row) => row.entity.type === 'claim');
-    await expect.poll(() => claims().filter(({ value }) => value)).toHaveLength(2);
+    await expect
+      .poll(() => claims().filter(({ value, entity }) => value && entity.id !== 'u:secret.user'))
+      .toHaveLength(2);
     expect(JSON.stringify(claims())).not.toContain('x.org');
   });
 
@@ -155,9 +157,19 @@ describe('unique values', { timeout: 60_000 }, () => {
     });
     expect(await ownerOf('erased')).toBeUndefined();
     await users.create('u:next', { email: 'erased' });
-    await atoll.session().user.create('u:imported', { email: 'erased' });
+    await atoll.session().user.create('u:imported', { email: 'erased' }, { restoring: true });
     await users.delete('u:imported');
     expect(await ownerOf('erased')).toBe('u:next');
+  });
+
+  it('are free after a plain update has cleared them, or their owner has returned without them', async () => {
+    const [{ user }, users] = [near().session(), usersIn('us')];
+    await users.create('u:cleared', { email: 'cleared', name: 'cleared' });
+    await user.update('u:cleared', { name: null });
+    await users.create('u:deleted', { email: 'deleted', name: 'cleared' });
+    await user.delete('u:deleted');
+    await users.create('u:deleted', { email: 'returned' });
+    await users.update('u:cleared', { name: 'cleared' });
   });
 
   it('have an owner or stay free if a user gives up during a partition, where each region is asked once', async () => {
@@ -186,5 +198,157 @@ describe('unique values', { timeout: 60_000 }, () => {
     await usersIn('us').create('u:late', { email: 'late' }, { maxWaitMillis: 30_000 });
     const taken = await takenBy(usersIn('us').create('u:again', { email: 'early' }));
     expect(await ownerOf('early')).toBe(taken ? 'u:early' : 'u:again');
+  });
+});
+
+const misconfigured = (text: string) => ({
+  code: 'unique_misconfigured',
+  retryable: false,
+  message: expect.stringContaining(text),
+});
+const strong = { consistency: 'strong' } as const;
+
+describe('a region', { timeout: 60_000 }, () => {
+  const owner = { type: 'user', id: 'f:1' } as const;
+  const claim = (id: string, ownerId = owner.id) =>
+    ({ type: 'claim', id, update: { owner: ownerId } }) as const;
+  const rename = { ...owner, update: { name: 'a' } } as const;
+  beforeAll(
+    () =>
+      near()
+        .session()
+        .unique({ ...unique, prefix: 'f:' })
+        .create('f:1', { email: 'a' }),
+    60_000,
+  );
+
+  it.each<[string, (session: Session<typeof schema>) => Promise<unknown>]>([
+    ['create', ({ user }) => user.create('f:2', { email: 'a' })],
+    ['update', ({ user }) => user.update('f:1', { name: 'a' })],
+    ['change', ({ user }) => user.change('f:1', { field: 'name', op: 'set', value: 'a' })],
+    ['time of the region', ({ user }) => user.change('f:1', { field: 'name', op: 'serverTime' } as never)],
+    ['transaction', (session) => session.transact([claim('f:a', 'f:2'), rename])],
+    [
+      'transaction function',
+      (session) => session.transact('f', 'a', (tx) => tx.user.update('f:1', rename.update)),
+    ],
+    ['deleted claim', (session) => session.transact([rename, { type: 'claim', id: 'f:a', delete: true }])],
+    [
+      'claim for two fields',
+      (session) => session.transact([{ ...owner, update: { email: 'b', name: 'b' } }, claim('f:a')]),
+    ],
+    [
+      'field that session.unique does not list',
+      (session) =>
+        session
+          .unique({ ...unique, prefix: 'f:', fields: ['email'] })
+          .update('f:1', { email: 'b', name: 'b' }),
+    ],
+  ])('rejects a unique value without its claim: %s', async (_name, write) => {
+    const session = near('eu').session();
+    await expect(write(session)).rejects.toMatchObject({
+      code: 'invalid_value',
+      message: expect.stringMatching(/is unique.*session\.unique/),
+    });
+    expect((await session.user.read('f:1', strong)).value).toMatchObject({ email: 'a', name: null });
+  });
+
+  it('rejects it in a batch and in a dry run, even beside a claim', async () => {
+    const us = regionOf(near(), 'us');
+    const operations = [{ field: 'name', op: 'set', value: 'a' }];
+    const ofClaim = { type: 'claim', id: 'f:b', operations: [{ field: 'owner', op: 'set', value: 'f:1' }] };
+    const rejected = { ok: false, error: { code: 'invalid_value' } };
+    expect((await us.batch([{ ...owner, operations }, ofClaim])).outcomes).toMatchObject([
+      rejected,
+      { ok: true },
+    ]);
+    expect((await us.dryRun([{ ...owner, changes: [{ operations }] }])).outcomes).toMatchObject([rejected]);
+  });
+});
+
+describe('session.unique', { timeout: 60_000 }, () => {
+  const otherSecret = 'x'.repeat(32);
+  const usersOf = (prefix: string, secret: string = unique.secret, atoll = near()) =>
+    atoll.session().unique({ ...unique, prefix, secret });
+  /** Leaves the claims as version 0.1 has written them. */
+  const deleteRecord = (prefix: string) => near().session().claim.delete(`${prefix}secret.user`);
+
+  it.each([
+    [{ fields: ['email', 'edits'] }, "unique: { fields: ['email', 'edits'], claims: 'claim' }"],
+    [{ claims: 'user' }, "claims: 'user' }"],
+    [{ type: 'claim', fields: ['owner'] }, 'give the type claim the option unique'],
+    [{ type: 'member' }, 'no type member'],
+  ])('fails if the schema does not declare %j', async (options, text) => {
+    const given = { ...unique, ...options } as unknown as typeof unique;
+    const users = near().session().unique(given);
+    await expect(users.delete('u:undeclared')).rejects.toMatchObject(misconfigured(text));
+    await expect(users.find(given.fields[0], 'a')).rejects.toMatchObject(misconfigured(text));
+  });
+
+  it('fails with another secret than the first of its prefix, even if no claim is left', async () => {
+    await usersOf('a:').create('a:1', { email: 'a' });
+    const other = usersOf('a:', otherSecret, near('eu'));
+    for (const call of [
+      () => other.create('a:2', { email: 'a' }),
+      () => other.update('a:1', { email: 'b' }),
+      () => other.delete('a:1'),
+      () => other.find('email', 'a', strong),
+      () =>
+        usersOf('a:')
+          .delete('a:1')
+          .then(() => other.create('a:2', { email: 'a' })),
+    ])
+      await expect(call()).rejects.toMatchObject(misconfigured('have another secret'));
+    await usersOf('b:', otherSecret).create('b:1', { email: 'a' });
+  });
+
+  it.each([
+    ['c:', otherSecret, misconfigured('have another secret')],
+    ['d:', unique.secret, { code: 'value_taken' }],
+  ])('lets one of two concurrent first writes of %s through', async (prefix, secret, error) => {
+    const atoll = near();
+    const us = regionOf(atoll, 'us');
+    const { transact } = us;
+    us.transact = async (...call) => {
+      us.transact = transact;
+      await usersOf(prefix, secret, near('eu')).create(`${prefix}1`, { email: 'a' });
+      return transact(...call);
+    };
+    const late = usersOf(prefix, unique.secret, atoll).create(`${prefix}2`, { email: 'a' });
+    await expect(late).rejects.toMatchObject(error);
+  });
+
+  it('accepts only the secret of existing claims as the first, even behind a page of stale claims', async () => {
+    await usersOf('e:').create('e:1', { email: 'a' });
+    await deleteRecord('e:');
+    const stale = Array.from({ length: 120 }, (_, at) => `e:${String(at).padStart(43, '-')}`);
+    await near()
+      .session()
+      .batch(stale.map((id) => ({ type: 'claim', id, update: { owner: 'e:erased' } })));
+    const other = usersOf('e:', otherSecret);
+    const error = misconfigured('do not match the values of their owners');
+    await expect(other.create('e:2', { email: 'a' })).rejects.toMatchObject(error);
+    await expect(other.find('email', 'a', strong)).rejects.toMatchObject(error);
+    expect(await usersOf('e:').find('email', 'b', strong)).toBeNull();
+    expect(await takenBy(usersOf('e:').create('e:2', { email: 'a' }))).toEqual(['email']);
+    await usersOf('e:').create('e:2', { email: 'b' });
+    await expect(other.delete('e:1')).rejects.toMatchObject(misconfigured('have another secret'));
+  });
+
+  it('accepts a new secret after the claims and their record were deleted', async () => {
+    await usersOf('g:').create('g:1', { email: 'a' });
+    await usersOf('g:').delete('g:1');
+    await deleteRecord('g:');
+    await usersOf('g:', otherSecret).create('g:1', { email: 'a' });
+  });
+
+  it('checks the schema and the secret without a further request', async () => {
+    const atoll = near();
+    await usersOf('h:', unique.secret, atoll).create('h:1', { email: 'a' });
+    const methods = ['types', 'list', 'read', 'readMany', 'transact'] as const;
+    const spies = methods.map((method) => vi.spyOn(regionOf(atoll, 'us'), method));
+    await usersOf('h:', unique.secret, atoll).create('h:2', { email: 'b' });
+    expect(spies.map(({ mock }) => mock.calls.length)).toEqual([0, 0, 1, 1, 1]);
+    expect(spies[4]!.mock.calls[0]![0]).toHaveLength(2);
   });
 });

@@ -4,7 +4,7 @@ import type { EntityType } from './entity-type.js';
 export function describeType(type: EntityType) {
   const { name, schemaVersion, onDelete, consistency, partitionBy } = type;
   const fields = [...type.fields].map(
-    ([field, { policy, fallback = null, isRequired, references }]) =>
+    ([field, { policy, fallback = null, isRequired, references, claims }]) =>
       [
         field,
         {
@@ -12,6 +12,7 @@ export function describeType(type: EntityType) {
           fallback,
           ...(isRequired && { required: true }),
           ...(references !== undefined && { references }),
+          ...(claims !== undefined && { claims }),
         },
       ] as const,
   );

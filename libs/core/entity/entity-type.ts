@@ -15,6 +15,8 @@ export interface Field {
   readonly isRequired?: true;
   /** Registers only: the value is the id of an entity of this type. Only clients use it. */
   readonly references?: string;
+  /** Registers only: the field is unique, and each of its values has a claim, an entity of this type. */
+  readonly claims?: string;
 }
 
 /**

@@ -9,6 +9,12 @@ export default defineAtoll({
     basket: entity({ fields: { visits: growOnlyCounter() } }),
     account: entity({ ...partitioned, fields: { balance: counter() } }),
     room: entity({ ...partitioned, fields: { guest: lastWriterWins() } }),
+    member: entity({
+      ...partitioned,
+      fields: { email: lastWriterWins() },
+      unique: { fields: ['email'], claims: 'claim' },
+    }),
+    claim: entity({ ...partitioned, fields: { owner: lastWriterWins() } }),
     wallet: entity({ ...partitioned, fields: { cents: boundedCounter({ min: 0 }) } }),
   },
 });

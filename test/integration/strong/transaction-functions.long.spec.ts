@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { AtollError } from '@atoll/client';
 import { combineRegions } from '@atoll/client/internal';
 import { compiledModule } from '../../paths.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
@@ -41,6 +42,34 @@ async function bookAll(room: string, regionsInUse: readonly string[]): Promise<r
   );
   return (await Promise.all(outcomes)).filter((guest) => guest !== undefined);
 }
+
+it('gives an address to one of three regions with a secret each, and to no plain write', async () => {
+  const email = 'ada@example.org';
+  const sessions = regions.map((region) => clientIn(region).session());
+  const codeOf = (write: Promise<unknown>) =>
+    write.then(
+      () => 'created',
+      (error: AtollError) => error.code,
+    );
+  const signUps = sessions.map((session, index) =>
+    session
+      .unique({
+        type: 'member',
+        fields: ['email'],
+        claims: 'claim',
+        prefix: 'm:',
+        secret: `${index}`.repeat(32),
+      })
+      .create(`m:${index}`, { email }),
+  );
+  expect((await Promise.all(signUps.map(codeOf))).sort()).toEqual([
+    'created',
+    'unique_misconfigured',
+    'unique_misconfigured',
+  ]);
+  for (const { member } of sessions)
+    expect(await codeOf(member.create('m:plain', { email }))).toBe('invalid_value');
+});
 
 it('gives a room to one of 20 callers in three regions, and the same result to retries after its leader has died', async () => {
   const session = clientIn('us').session();

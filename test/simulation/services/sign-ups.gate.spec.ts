@@ -35,6 +35,8 @@ it('200 sign-ups and renames race for 20 addresses through partitions and crashe
     ' update',
     ' delete',
     ': value_taken',
+    ': invalid_value',
+    ': unique_misconfigured',
     ': no_majority',
     ': crash',
     ': user gave up',

@@ -1,7 +1,7 @@
 import { AtollError, type AtollClient } from '@atoll/client';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
-import { unique, type default as schema } from '../../api/sign-up-schema.js';
+import { unique, type default as schema } from '../../api/unique-schema.js';
 import { createSimClient, type ServiceFaults } from '../browsers/sim-service.js';
 import { check } from '../checks/commit-checks.js';
 import { rowsOf } from '../checks/query-checks.js';
@@ -37,14 +37,19 @@ export async function raceForAddresses(
       email: `${random.between(1, addresses)}@example.org`,
       name: `${random.between(1, 5 * addresses)}`,
     };
+    // If such a write took effect, `checkUniqueValues` would find a duplicate, or a claim too many.
+    const mistake =
+      kind === 'update' && random.chance(0.2) ? random.pick(['secret', 'plain write'] as const) : undefined;
     const request = { key: world.mutationId(random.pick(world.regions)), user: number, content: null };
     for (let attempt = 1; attempt <= 3; attempt += 1) {
       const faults: ServiceFaults = { unreachable: new Set(), responseLoss: 0.03, keyAgeMillis: 0 };
       if (random.chance(0.2)) world.clock.after(random.between(0, 300), () => (faults.hasCrashed = true));
       const client = createSimClient({ world, random, faults }, random.pick(world.regions));
-      const users = (client as unknown as AtollClient<typeof schema>).session({ request }).unique(unique);
+      const session = (client as unknown as AtollClient<typeof schema>).session({ request });
+      const users = session.unique(mistake === 'secret' ? { ...unique, secret: 'x'.repeat(32) } : unique);
       try {
-        await (kind === 'delete' ? users.delete(id) : users[kind](id, fields as never));
+        if (mistake === 'plain write') await session.user.update(id, fields);
+        else await (kind === 'delete' ? users.delete(id) : users[kind](id, fields as never));
         if (kind === 'create') signedUp.push(id);
         if (kind === 'delete' && signedUp.includes(id)) signedUp.splice(signedUp.indexOf(id), 1);
         world.tally(`unique ${kind}`);
@@ -72,6 +77,7 @@ export function checkUniqueValues(database: MemoryDatabase): void {
   );
   check(new Set(values).size === values.length, `a unique value has two owners: ${values.sort().join()}`);
   const claimed = existing('claim')
+    .filter(({ id }) => id !== `${unique.prefix}secret.user`)
     .map(({ value }) => value['owner:lww'])
     .sort()
     .join();

@@ -29,7 +29,7 @@ type Draw = (
   unique: string,
 ) => { readonly op: string; readonly [argument: string]: Json | undefined };
 
-interface SimField extends Pick<Field, 'policy' | 'fallback' | 'isRequired'> {
+interface SimField extends Pick<Field, 'policy' | 'fallback' | 'isRequired' | 'claims'> {
   /** Absent: single changes do not write the field. */
   readonly draw?: Draw;
 }
@@ -291,7 +291,10 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    fields: { email: { policy: lastWriterWins() }, name: { policy: lastWriterWins() } },
+    fields: {
+      email: { policy: lastWriterWins(), claims: 'claim' },
+      name: { policy: lastWriterWins(), claims: 'claim' },
+    },
   },
   claim: {
     onDelete: 'update-wins',

@@ -106,14 +106,24 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
       async ({ item }, id) => item.update(id, { sold: 5 }, { basedOn: await item.read(id) }),
     ],
     ['transact', 'user', '', (session, id) => session.transact([{ type: 'user', id, update: edit }])],
-    ['unique create', 'user', 'new', (session, id) => session.unique(unique).create(id, { email: id })],
-    ['unique update', 'user', '', (session, id) => session.unique(unique).update(id, { ...edit, name: id })],
+    [
+      'unique create',
+      'user',
+      'new',
+      (session, id) => session.unique(unique).create(id, { email: id, handle: id }),
+    ],
+    [
+      'unique update',
+      'user',
+      '',
+      (session, id) => session.unique(unique).update(id, { ...edit, handle: `new ${id}` }),
+    ],
   ])(
     'is stored once, however often each attempt of the request fails: %s',
     async (_, type, suffix, write) => {
       const { id, attempt } = await newRequest();
       const reader = other();
-      if (type === 'user') await reader.unique(unique).create(id, { email: id });
+      if (type === 'user') await reader.unique(unique).create(id, { email: id, handle: id });
       for (const losses of lossesOfAttempts) {
         const session = attempt(...losses);
         await untilDone(() => write(session, id + suffix));
@@ -130,7 +140,8 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     async (acks) => {
       const [id, atoll] = [`u:${randomUUID()}`, client('us', steady)];
       const request = { key: newMutationId('us'), user: 'ada', content: null };
-      const create = () => atoll.session({ request }).unique(unique).create(id, { email: id }, { acks });
+      const create = () =>
+        atoll.session({ request }).unique(unique).create(id, { email: id, handle: id }, { acks });
       await create();
       const transact = vi.spyOn(regionOf(atoll, 'us'), 'transact');
       await create();
@@ -247,7 +258,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
       'a transaction function',
       (session, id, name) => session.transact('u', name, (tx) => tx.user.update(id, { name })),
     ],
-    ['unique', (session, id, name) => session.unique(unique).update(id, { name })],
+    ['unique', (session, id, name) => session.unique(unique).update(id, { name, handle: id + name })],
     [
       'batch',
       async (session, id, name) => {
@@ -258,7 +269,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
   ])('with %s', (_, rename) => {
     async function newUser() {
       const { id, attempt } = await newRequest();
-      await other().unique(unique).create(id, { email: id });
+      await other().unique(unique).create(id, { email: id, handle: id });
       // Names are unique, so each has the id after its first word.
       const nameOf = async () =>
         (await other().user.read(id, { consistency: 'strong' })).value?.name?.split(' ')[0];
