@@ -8,6 +8,7 @@ import {
   noHashMembers,
   noIgnoredRejections,
   noJsonParse,
+  noOwnTimers,
   noSkippedTests,
   noSpreadLiterals,
   noStreamReads,
@@ -141,6 +142,18 @@ export default defineConfig<OxlintConfig>({
     },
     { files: ['libs/**/*.ts', 'apps/**/*.{ts,tsx}'], excludeFiles: specs, rules: noJsonParse },
     { files: ['libs/core/**/*.ts', 'libs/engine/**/*.ts'], excludeFiles: specs, rules: deterministic },
+    {
+      files: ['libs/client/**/*.ts'],
+      excludeFiles: [
+        ...specs,
+        'libs/client/clock.ts',
+        'libs/client/live/**',
+        // They own sockets.
+        'libs/client/http/http-connection.ts',
+        'libs/client/session/call-service.ts',
+      ],
+      rules: noOwnTimers,
+    },
     { files: ['libs/core/encoding/parse-json.ts'], rules: { 'no-restricted-properties': 'off' } },
     { files: ['libs/core/**/*.ts'], excludeFiles: specs, rules: forbid(...noAsync) },
     {

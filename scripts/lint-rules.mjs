@@ -32,6 +32,37 @@ export const deterministic = {
   'no-restricted-properties': ['error', { object: 'Math', property: 'random', message: injected }, jsonParse],
 };
 
+const useClock = 'Use the Clock of the client, so that its simulation runs this code.';
+
+/**
+ * For the client, except the code that owns sockets.
+ *
+ * @type {import('oxlint').DummyRuleMap}
+ */
+export const noOwnTimers = {
+  'no-restricted-globals': [
+    'error',
+    ...['performance', 'setTimeout', 'setInterval', 'setImmediate'].map((name) => ({
+      name,
+      message: useClock,
+    })),
+  ],
+  'no-restricted-imports': [
+    'error',
+    ...['node:timers', 'node:timers/promises', 'node:perf_hooks'].map((name) => ({
+      name,
+      message: useClock,
+    })),
+  ],
+  'no-restricted-properties': [
+    'error',
+    { object: 'Date', property: 'now', message: useClock },
+    { object: 'AbortSignal', property: 'timeout', message: useClock },
+    { object: 'Math', property: 'random', message: useClock },
+    jsonParse,
+  ],
+};
+
 /** For core. */
 export const noAsync = [
   { selector: ':function[async=true]', message: 'Core is synchronous: pass data in, return the result.' },

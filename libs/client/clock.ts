@@ -10,6 +10,8 @@ export interface Clock {
    * @param isBackground the timer does not keep the process running
    */
   after(millis: number, action: () => void, isBackground?: boolean): () => void;
+  /** Runs `action` after this turn of the event loop, in which the sockets are read. */
+  afterTurn(action: () => void): void;
   /** Uniform in [0, 1). */
   fraction(): number;
 }
@@ -23,6 +25,7 @@ export const systemClock: Clock = {
     if (isBackground) timer.unref();
     return () => clearTimeout(timer);
   },
+  afterTurn: (action) => void setImmediate(action),
   fraction: () => Math.random(),
 };
 

@@ -2,7 +2,8 @@ import { checkedOptions } from './session/check-arguments.js';
 import { systemClock, type Clock } from './clock.js';
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
-import { createRegionClient, type RegionClient } from './region-client.js';
+import { systemNetwork } from './http/timed-connection.js';
+import { connectRegion, type RegionClient } from './region-client.js';
 import type { ClientContext, SessionOptions } from './session/session-context.js';
 import { createSession, type Session } from './session/session.js';
 import { SharedFeeds } from './feeds/shared-feeds.js';
@@ -115,7 +116,7 @@ export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S>
  *
  * @throws AtollError `invalid_request`
  */
-export function createRegionClients(options: AtollOptions): readonly RegionClient[] {
+export function createRegionClients(options: AtollOptions, network = systemNetwork): readonly RegionClient[] {
   checkedOptions(options, optionNames);
   for (const name of ['connectMillis', 'timeoutMillis', 'queueMillis'] as const)
     if (!((options[name] ?? 0) >= 0)) throw invalid(`${name}: expected milliseconds, got ${options[name]}`);
@@ -132,7 +133,7 @@ export function createRegionClients(options: AtollOptions): readonly RegionClien
   }
   const deployment = { name: options.deployment };
   return Object.entries(urls).map(([region, url]) =>
-    createRegionClient({
+    connectRegion(network, {
       region,
       deployment,
       url,

@@ -1,4 +1,5 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
+import { systemClock } from './clock.js';
 import { AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { retryCall } from './retry.js';
@@ -32,7 +33,7 @@ export async function awaitConvergence(
   regions: readonly RegionClient[],
   millisMax: number,
 ): Promise<readonly QuarantinedEvents[]> {
-  const deadline = performance.now() + millisMax;
+  const deadline = systemClock.monotonicMillis() + millisMax;
   const barriers = await Promise.all(
     regions.map(async (region) => ({
       of: region.region,
@@ -46,7 +47,10 @@ export async function awaitConvergence(
         .filter(({ of }) => of !== region.region)
         .map(async ({ of, token }) => {
           for (;;) {
-            const waitMillis = Math.min(waitMillisMax, Math.max(1, Math.ceil(deadline - performance.now())));
+            const waitMillis = Math.min(
+              waitMillisMax,
+              Math.max(1, Math.ceil(deadline - systemClock.monotonicMillis())),
+            );
             const {
               reached,
               missing,
@@ -60,7 +64,7 @@ export async function awaitConvergence(
                 );
               return;
             }
-            if (performance.now() < deadline) continue;
+            if (systemClock.monotonicMillis() < deadline) continue;
             const what = `${region.region} has not received ${missing.slice(0, 5).join(', ')} from ${of}`;
             throw new NotConverged(`not converged after ${millisMax} ms: ${what}`);
           }

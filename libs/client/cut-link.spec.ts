@@ -82,6 +82,7 @@ class Deployment {
         wallMillis: () => clock.wallMillis(),
         monotonicMillis: () => clock.monotonicMillis(),
         after: (millis, action) => clock.after(millis, action),
+        afterTurn: (action) => void setImmediate(action),
         fraction: () => 0.5,
       },
     });

@@ -9,7 +9,7 @@ export { invalidRequest } from './errors.js';
 export { systemClock, type Clock } from './clock.js';
 export { combineRegions, contextOf, createRegionClients } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
-export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http/http-connection.js';
+export { connectAny, connectTimed, type HttpCall, type TimedConnection } from './http/timed-connection.js';
 export { sharing } from './http/call-lane.js';
 export { buildSharedRequest, encodeSharedCall } from './http/shared-request.js';
 export { buildCall, type ApiCall } from './api-call.js';

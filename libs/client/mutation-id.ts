@@ -1,4 +1,5 @@
 import { v7 } from 'uuid';
+import { systemClock } from './clock.js';
 
 /**
  * Creates an idempotency key of the form `<region>.<uuid version 7>`. Send it with every attempt of one
@@ -8,5 +9,5 @@ import { v7 } from 'uuid';
 export function newMutationId(region: string): string {
   // Without `msecs`, `v7` remembers its highest time. One wrong date would then be in all later ids of the
   // process.
-  return `${region}.${v7({ msecs: Date.now() })}`;
+  return `${region}.${v7({ msecs: systemClock.wallMillis() })}`;
 }

@@ -3,13 +3,14 @@ import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
 import { isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
+import { misdirectedStatus, type ExpectedDeployment } from './http/http-connection.js';
 import {
   connectAny,
-  connectHttp,
-  misdirectedStatus,
-  type ExpectedDeployment,
+  connectTimed,
+  systemNetwork,
   type HttpResponse,
-} from './http/http-connection.js';
+  type Network,
+} from './http/timed-connection.js';
 import { createRegionCalls, type RegionCalls } from './region-calls.js';
 import { readByOwner } from './routing/read-by-owner.js';
 import { StrongTypes } from './routing/strong-types.js';
@@ -93,43 +94,55 @@ const regionWaitMillisDefault = 5_000;
  * Creates a client for the HTTP API of one region. Unlike `connectAtoll`, it never fails over to another
  * region.
  */
-export function createRegionClient({
-  region,
-  deployment = {},
-  url,
-  otherUrls,
-  token,
-  timeoutMillis = timeoutMillisDefault,
-  direct,
-  retriesAtOnce = false,
-  queueMillis = queueMillisDefault,
-  shareRequests = true,
-}: RegionClientOptions): RegionClient {
+export function createRegionClient(options: RegionClientOptions): RegionClient {
+  return connectRegion(systemNetwork, options);
+}
+
+export function connectRegion(
+  network: Network,
+  {
+    region,
+    deployment = {},
+    url,
+    otherUrls,
+    token,
+    timeoutMillis = timeoutMillisDefault,
+    direct,
+    retriesAtOnce = false,
+    queueMillis = queueMillisDefault,
+    shareRequests = true,
+  }: RegionClientOptions,
+): RegionClient {
+  const { clock } = network;
   const name = `${region} at ${url}`;
   const expected = { region, deployment };
   const queueOptions = { queueMillis, shareRequests };
-  const connection = withCallQueue(connectAny({ url, otherUrls, token }, expected), queueOptions);
+  const connection = withCallQueue(
+    connectAny({ url, otherUrls, token }, expected, network),
+    queueOptions,
+    clock,
+  );
   const router: ShardRouter | undefined =
     direct &&
     new ShardRouter({
       url,
       connectMillis: direct.connectMillis,
+      clock,
       fetchRoutes: () => calls.request('GET /v1/routes', {}),
       connect: (target, secret) =>
         withCallQueue(
-          connectHttp(
-            url,
+          connectTimed(
+            { url, name: `${region} at ${target.address}`, expected, target },
             secret === 'with token' ? token : undefined,
-            `${region} at ${target.address}`,
-            expected,
-            target,
+            network,
           ),
           queueOptions,
+          clock,
         ),
     });
 
   const fail = (error: unknown): never => {
-    if (error instanceof RequestRejected && error.code === 'permission_denied') renewToken(token);
+    if (error instanceof RequestRejected && error.code === 'permission_denied') renewToken(clock, token);
     throw error;
   };
 
@@ -161,7 +174,7 @@ export function createRegionClient({
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
   const respond = async (one: ApiCall): Promise<unknown> => {
     const body = bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
-    if (hasDeniedChange(one, body)) renewToken(token);
+    if (hasDeniedChange(one, body)) renewToken(clock, token);
     return body;
   };
   const strongTypes = new StrongTypes();
@@ -178,7 +191,7 @@ export function createRegionClient({
       readMany: readByOwner(router, calls.readMany),
       groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),
     }),
-    changes: (query = {}, { signal } = {}) => openFeed(connection, query, { signal }).catch(fail),
+    changes: (query = {}, { signal } = {}) => openFeed(clock, connection, query, { signal }).catch(fail),
     text: async (path) => (await call({ method: 'GET', path, headers: {} })).text,
     async isReady(withinMillis = timeoutMillis) {
       const health = {
@@ -189,7 +202,7 @@ export function createRegionClient({
       } as const;
       try {
         const response = await connection.open(health);
-        if (response.statusCode === misdirectedStatus) throw await errorOfStream(response, name);
+        if (response.statusCode === misdirectedStatus) throw await errorOfStream(clock, response, name);
         response.destroy();
         if (response.statusCode === 200) return true;
         // Without this header, a load balancer has responded.

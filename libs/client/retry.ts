@@ -128,7 +128,11 @@ export function classifyFailure(error: unknown): {
 }
 
 /** Exponential backoff. Half of the pause is random, so that clients do not retry in step. */
-export function backoffMillis(tries: number, millisMax = pauseMillisMax, fraction = Math.random()): number {
+export function backoffMillis(
+  tries: number,
+  millisMax = pauseMillisMax,
+  fraction = systemClock.fraction(),
+): number {
   const whole = Math.min(millisMax, pauseMillisFirst * 2 ** (tries - 1));
   return whole / 2 + (fraction * whole) / 2;
 }

@@ -62,8 +62,8 @@ it('does not count a region as down while a response fills the link, and delays 
 it('gives up a response that has stopped', async () => {
   const outcome = outcomeOf(client.text('/metrics'));
   await send(await nextResponse(), 'a');
-  vi.advanceTimersByTime(15_000);
-  expect(await outcome).toContain('the response has stopped for 15000 ms');
+  vi.advanceTimersByTime(10_000);
+  expect(await outcome).toContain('the response has stopped for 10000 ms');
 });
 
 it('gives a large request the time that a slow link needs', async () => {
@@ -83,9 +83,9 @@ it('gives a large request no further time if the process does not begin to read 
   const ended = new AbortController();
   await Promise.race(['checkContinue', 'request'].map((event) => once(server, event, ended)));
   ended.abort();
-  vi.advanceTimersByTime(15_000);
+  vi.advanceTimersByTime(10_000);
   server.closeAllConnections();
-  expect(await outcome).toContain('no response within 15000 ms');
+  expect(await outcome).toContain('no response within 10000 ms');
 });
 
 /** The result of a health request with a limit of 300 ms, whose response takes this time. */

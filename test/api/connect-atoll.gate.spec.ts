@@ -334,7 +334,7 @@ describe('a client of several regions', () => {
 
   it('does not lengthen the wait of a slow call beyond its deadline', async () => {
     const [connectMillis, timeoutMillis] = [300, 15_000];
-    const clock = Object.assign(new ManualClock(), { fraction: Math.random });
+    const clock = Object.assign(new ManualClock(), { fraction: Math.random, afterTurn: setImmediate });
     const atoll = client('eu', { connectMillis, timeoutMillis, clock });
     slowDownReads(atoll, 60_000);
     let failure: unknown;

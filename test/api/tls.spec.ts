@@ -10,7 +10,7 @@ import { credentials, makeClientConstructor, type ServiceError } from '@grpc/grp
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { createRegionClient } from '@atoll/client/admin';
-import { connectHttp } from '@atoll/client/internal';
+import { connectTimed } from '@atoll/client/internal';
 import { CertificateAuthority } from './certificate-authority.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
@@ -63,7 +63,7 @@ it('a client that calls a process expects the certificate of the configured addr
   context.onTestFinished(() => setDefaultCACertificates(trusted));
   const callBehind = (url: string) => {
     const target = { address: new URL(base).host, connectMillis: 60_000 };
-    const connection = connectHttp(url, undefined, url, undefined, target);
+    const connection = connectTimed({ url, name: url, target });
     return connection
       .call({ method: 'GET', path: '/livez', timeoutMillis: 60_000 })
       .finally(() => connection.close());

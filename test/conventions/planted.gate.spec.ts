@@ -101,6 +101,8 @@ describe('types', () => {
 describe('lint', () => {
   it.each([
     ['libs/core/reads-the-clock.ts', 'no-restricted-globals'],
+    ['libs/client/sets-a-timer.ts', 'no-restricted-globals'],
+    ['libs/client/sets-a-timer.ts', 'no-restricted-properties'],
     ['libs/core/knows-the-browser.ts', 'no-console'],
     ['libs/engine/draws-a-number.ts', 'no-restricted-properties'],
     ['libs/engine/forgets-a-promise.ts', 'no-floating-promises'],

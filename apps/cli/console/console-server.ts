@@ -14,7 +14,7 @@ import {
   type RegionClient,
   type RegionClientOptions,
 } from '@atoll/client/admin';
-import { connectAny, type HttpCall, type HttpConnection } from '@atoll/client/internal';
+import { connectAny, type HttpCall, type TimedConnection } from '@atoll/client/internal';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { findForeignOrigin, hasKey } from './check-request.js';
@@ -143,7 +143,7 @@ class ConsoleRejection extends Error {
 }
 
 class ConsoleRequests {
-  private readonly connections: ReadonlyMap<string, HttpConnection>;
+  private readonly connections: ReadonlyMap<string, TimedConnection>;
   private readonly clients: readonly RegionClient[];
   private readonly events = new EventEmitter<{ types: [] }>().setMaxListeners(0);
   private typesRevision = 0;

@@ -1,9 +1,11 @@
-import type { IncomingMessage } from 'node:http';
+import { StringDecoder } from 'node:string_decoder';
 import { feedSilenceMillisMax } from '@atoll/api/limits.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { buildCall } from '../api-call.js';
+import type { Clock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
-import type { HttpCall, HttpConnection } from '../http/http-connection.js';
+import type { HttpStream } from '../http/http-connection.js';
+import type { HttpCall, TimedConnection } from '../http/timed-connection.js';
 import type { ChangeNotification, FeedQuery, Problem } from '@atoll/api/types.js';
 
 /**
@@ -26,7 +28,8 @@ export interface Feed extends AsyncIterable<ChangeNotification> {
  * @throws RequestRejected, NoResponse; so does reading the feed
  */
 export async function openFeed(
-  connection: HttpConnection,
+  clock: Clock,
+  connection: TimedConnection,
   query: FeedQuery,
   options: Pick<HttpCall, 'signal'>,
 ): Promise<Feed> {
@@ -36,14 +39,14 @@ export async function openFeed(
     timeoutMillis: feedSilenceMillisMax,
     ...options,
   });
-  if (stream.statusCode !== 200) throw await errorOfStream(stream, connection.name);
-  const events = eventsOf(stream);
+  if (stream.statusCode !== 200) throw await errorOfStream(clock, stream, connection.name);
+  const events = eventsOf(clock, stream);
   const first = await events.next();
   if (first.done === true || first.value.id === undefined)
     throw new NoResponse(`${connection.name}: the feed ended before it started`, false);
   return {
     start: first.value.id,
-    stop: () => void stream.destroy(),
+    stop: () => stream.destroy(),
     async *[Symbol.asyncIterator]() {
       for await (const { data } of events)
         if (data !== undefined) yield parseJson(data) as ChangeNotification;
@@ -52,9 +55,9 @@ export async function openFeed(
 }
 
 /** The error in a response whose body was not read yet. A proxy may have sent it, without a problem. */
-export async function errorOfStream(stream: IncomingMessage, name: string): Promise<Error> {
+export async function errorOfStream(clock: Clock, stream: HttpStream, name: string): Promise<Error> {
   let text = '';
-  for await (const chunk of chunksOf(stream)) text += chunk;
+  for await (const chunk of chunksOf(clock, stream)) text += chunk;
   return (
     problemIn(text) ?? new NoResponse(`${name}: the request failed with status ${stream.statusCode}`, false)
   );
@@ -81,9 +84,9 @@ interface StreamEvent {
  *
  * @throws RequestRejected for an event `problem`
  */
-async function* eventsOf(stream: IncomingMessage): AsyncGenerator<StreamEvent> {
+async function* eventsOf(clock: Clock, stream: HttpStream): AsyncGenerator<StreamEvent> {
   let rest = '';
-  for await (const chunk of chunksOf(stream)) {
+  for await (const chunk of chunksOf(clock, stream)) {
     const blocks = (rest + chunk).split('\n\n');
     rest = blocks.pop() ?? '';
     for (const block of blocks) {
@@ -99,21 +102,21 @@ async function* eventsOf(stream: IncomingMessage): AsyncGenerator<StreamEvent> {
  * Ends when the stream is silent: a process that hangs does not close it. The time that the reader takes does
  * not count.
  */
-async function* chunksOf(stream: IncomingMessage): AsyncGenerator<string> {
-  let isWaiting = true;
-  const silence = setTimeout(() => isWaiting && stream.destroy(), feedSilenceMillisMax).unref();
+async function* chunksOf(clock: Clock, stream: HttpStream): AsyncGenerator<string> {
+  const decoder = new StringDecoder();
+  const watch = () => clock.after(feedSilenceMillisMax, () => stream.destroy(), true);
+  let cancel = watch();
   try {
-    for await (const chunk of stream.setEncoding('utf8')) {
-      isWaiting = false;
-      yield chunk as string;
-      isWaiting = true;
-      silence.refresh();
+    for await (const chunk of stream) {
+      cancel();
+      yield decoder.write(chunk);
+      cancel = watch();
     }
   } catch (error) {
     // A stopped feed and a broken connection are normal ends.
     if (!stream.destroyed) throw error;
   } finally {
-    clearTimeout(silence);
+    cancel();
   }
 }
 

@@ -21,10 +21,11 @@
 import { sharedCallsMax } from '@atoll/api/limits.js';
 import { linesMediaType, queuedHeader, type CallKind } from '@atoll/api/shared-calls.js';
 import { messageOf } from '@atoll/core/errors.js';
+import type { Clock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import { traceQueueWait } from '../tracing.js';
-import type { HttpConnection, HttpResponse } from './http-connection.js';
 import { buildSharedRequest, concernsEachCall, encodeSharedCall, type RegionCall } from './shared-request.js';
+import type { HttpResponse, TimedConnection } from './timed-connection.js';
 
 export interface QueueOptions {
   /** New calls fail while the oldest queued call has waited for longer. */
@@ -34,7 +35,8 @@ export interface QueueOptions {
 
 /** What the lanes of one connection have in common. */
 export interface LaneContext {
-  readonly connection: HttpConnection;
+  readonly connection: TimedConnection;
+  readonly clock: Clock;
   readonly options: QueueOptions;
   /** The time of the last response of the process. */
   respondedMillis: number;
@@ -88,8 +90,8 @@ interface Entry {
   /** An earlier request has carried the call. */
   wasSent?: boolean;
   onAbort?: () => void;
-  /** Ends the call if it stays in the queue beyond its timeout. */
-  expiry?: NodeJS.Timeout;
+  /** Cancels the timer that ends the call if it stays in the queue beyond its timeout. */
+  cancelExpiry?: () => void;
   /** Call it when the call leaves the queue. */
   traceWait?: ((millis: number) => void) | undefined;
 }
@@ -122,7 +124,7 @@ export class CallLane {
   private recentMillis = recentMillisMin;
   private sharesFromMillis: number;
   private isScheduled = false;
-  private timer: NodeJS.Timeout | undefined;
+  private cancelPump: (() => void) | undefined;
 
   constructor(
     private readonly context: LaneContext,
@@ -138,7 +140,7 @@ export class CallLane {
   checkAge(): void {
     if (this.queued.size === 0) return;
     const [oldest] = this.queued;
-    const nowMillis = performance.now();
+    const nowMillis = this.context.clock.monotonicMillis();
     const { queueMillis } = this.context.options;
     if (oldest && nowMillis - oldest.queuedMillis > queueMillis && this.responds(nowMillis))
       throw this.overloaded(`they wait for more than ${queueMillis} ms`);
@@ -147,7 +149,7 @@ export class CallLane {
   /** @throws RequestRejected `overloaded`; NoResponse */
   add(call: RegionCall): Promise<HttpResponse> {
     return new Promise((resolve, reject) => {
-      const nowMillis = performance.now();
+      const nowMillis = this.context.clock.monotonicMillis();
       // A call that is larger than the limit fits while it is the only one.
       if (this.bytes > 0 && this.bytes + bytesOf(call) > bytesMax)
         throw this.responds(nowMillis)
@@ -166,7 +168,7 @@ export class CallLane {
   clear(): void {
     for (const entry of this.queued)
       this.fail(entry, this.noResponse('the connection was closed', entry.wasSent));
-    clearTimeout(this.timer);
+    this.cancelPump?.();
   }
 
   private encode(entry: Entry): void {
@@ -178,7 +180,8 @@ export class CallLane {
     this.encode(entry);
     entry.traceWait = traceQueueWait();
     // A local lane always advances, so `take` notices the timeout.
-    if (this.name === 'waiting') entry.expiry = setTimeout(() => this.expire(entry), call.timeoutMillis);
+    if (this.name === 'waiting')
+      entry.cancelExpiry = this.context.clock.after(call.timeoutMillis, () => this.expire(entry));
     this.queued.add(entry);
     if (this.queued.size === 1 || this.queued.size === sharedCallsMax) this.schedule();
     this.watchSignal(entry);
@@ -202,7 +205,7 @@ export class CallLane {
   private schedule(): void {
     if (this.isScheduled || this.queued.size === 0) return;
     this.isScheduled = true;
-    setImmediate(() => {
+    this.context.clock.afterTurn(() => {
       this.isScheduled = false;
       this.pump();
     });
@@ -210,12 +213,13 @@ export class CallLane {
 
   /** Sends queued calls until they have to wait. */
   private pump(): void {
-    clearTimeout(this.timer);
+    this.cancelPump?.();
     while (this.queued.size > 0) {
-      const nowMillis = performance.now();
+      const nowMillis = this.context.clock.monotonicMillis();
       const waitMillis = this.waitMillis(nowMillis);
       if (waitMillis === Infinity) return;
-      if (waitMillis > 0) return void (this.timer = setTimeout(() => this.pump(), waitMillis));
+      if (waitMillis > 0)
+        return void (this.cancelPump = this.context.clock.after(waitMillis, () => this.pump()));
       const taken = this.take(nowMillis);
       if (taken.length > 0) this.send(taken);
     }
@@ -297,14 +301,14 @@ export class CallLane {
 
   private leaveQueue(entry: Entry): boolean {
     if (!this.queued.delete(entry)) return false;
-    clearTimeout(entry.expiry);
-    entry.traceWait?.(performance.now() - entry.queuedMillis);
+    entry.cancelExpiry?.();
+    entry.traceWait?.(this.context.clock.monotonicMillis() - entry.queuedMillis);
     return true;
   }
 
   private send(entries: readonly Entry[]): void {
     const request: SentRequest = {
-      sentMillis: performance.now(),
+      sentMillis: this.context.clock.monotonicMillis(),
       halvings: this.halvings,
       entries: new Set(entries),
       hasResponse: false,
@@ -351,7 +355,7 @@ export class CallLane {
     if (entries.size === 0) return;
     const isAboutCalls = concernsEachCall(response);
     if (!isAboutCalls || !('atoll-region' in response.headers))
-      this.sharesFromMillis = performance.now() + sharingPauseMillis;
+      this.sharesFromMillis = this.context.clock.monotonicMillis() + sharingPauseMillis;
     if (isAboutCalls) for (const entry of entries) this.receive(entry, response);
     else if (response.headers['content-type']?.startsWith(linesMediaType))
       for (const entry of entries) this.fail(entry, this.noResponse('the response has ended early', true));
@@ -370,7 +374,7 @@ export class CallLane {
 
   private receive(entry: Entry, response: HttpResponse): void {
     const { request } = entry;
-    const nowMillis = performance.now();
+    const nowMillis = this.context.clock.monotonicMillis();
     this.context.respondedMillis = nowMillis;
     // A call that waits for other regions can be rejected by an idle region.
     const isCongested = response.status === 429 && !response.text.includes('"limit":"waiting"');
@@ -399,7 +403,7 @@ export class CallLane {
     if (!this.leaveQueue(entry) && !this.leaveRequest(entry)) return false;
     if (entry.onAbort) entry.call.signal?.removeEventListener('abort', entry.onAbort);
     this.bytes -= bytesOf(entry.call);
-    if (this.queued.size === 0) clearTimeout(this.timer);
+    if (this.queued.size === 0) this.cancelPump?.();
     this.schedule();
     return true;
   }

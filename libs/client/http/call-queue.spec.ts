@@ -1,9 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { linesMediaType, queuedHeader } from '@atoll/api/shared-calls.js';
 import { buildCall, type AcksOptions } from '../api-call.js';
+import { systemClock } from '../clock.js';
 import { NoResponse, type AtollError } from '../errors.js';
 import { withCallQueue } from './call-queue.js';
-import type { HttpCall, HttpConnection, HttpResponse } from './http-connection.js';
+import type { HttpCall, HttpResponse, TimedConnection } from './timed-connection.js';
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'setImmediate', 'performance'] });
@@ -44,8 +45,8 @@ function startQueue(shareRequests = true) {
           reject(new NoResponse('aborted', true));
         });
       }),
-  } satisfies Partial<HttpConnection> as HttpConnection;
-  const queue = withCallQueue(connection, { queueMillis: 500, shareRequests });
+  } satisfies Partial<TimedConnection> as TimedConnection;
+  const queue = withCallQueue(connection, { queueMillis: 500, shareRequests }, systemClock);
   const failures: AtollError[] = [];
   const path = { type: 'cart', id: '1' };
   const send = (count: number, call: ReturnType<typeof buildCall>): void => {

@@ -10,18 +10,23 @@
  * `call-lane.ts` has the rules of a lane (ADR 0014).
  */
 import type { CallKind } from '@atoll/api/shared-calls.js';
+import type { Clock } from '../clock.js';
 import { CallLane, type LaneContext, type QueueOptions } from './call-lane.js';
-import { encodeBody, type HttpConnection, type HttpResponse } from './http-connection.js';
 import type { RegionCall } from './shared-request.js';
+import { encodeBody, type HttpResponse, type TimedConnection } from './timed-connection.js';
 
 /** A connection whose calls are queued, and share requests. */
-export interface QueuedConnection extends HttpConnection {
+export interface QueuedConnection extends TimedConnection {
   /** @throws also RequestRejected `overloaded`, if the lane of the call is full */
   call(call: RegionCall): Promise<HttpResponse>;
 }
 
-export function withCallQueue(connection: HttpConnection, options: QueueOptions): QueuedConnection {
-  const context: LaneContext = { connection, options, respondedMillis: -Infinity };
+export function withCallQueue(
+  connection: TimedConnection,
+  options: QueueOptions,
+  clock: Clock,
+): QueuedConnection {
+  const context: LaneContext = { connection, clock, options, respondedMillis: -Infinity };
   const lanesOf = (kind: CallKind) => ({
     local: new CallLane(context, kind, 'local'),
     waiting: new CallLane(context, kind, 'waiting'),
@@ -43,7 +48,7 @@ export function withCallQueue(connection: HttpConnection, options: QueueOptions)
     },
     async open(call) {
       const response = await connection.open(call);
-      if (response.statusCode === 200) context.respondedMillis = performance.now();
+      if (response.statusCode === 200) context.respondedMillis = clock.monotonicMillis();
       return response;
     },
     close() {

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { collectGarbage } from '@atoll/test/collect-garbage.js';
 import { NoResponse, RequestRejected } from '../errors.js';
-import { connectHttp } from './http-connection.js';
+import { connectTimed } from './timed-connection.js';
 
 /** Responds with the path, as region us of the deployment that the first part of the path names. */
 const server = createServer(({ url = '' }, response) => {
@@ -18,6 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => server.close());
 
+const connect = (url: string, token?: string) => connectTimed({ url, name: url }, token);
 const call = { method: 'GET', path: '/v1/entities/cart/42', timeoutMillis: 5_000 } as const;
 
 describe('connectHttp', () => {
@@ -27,7 +28,7 @@ describe('connectHttp', () => {
     ['/prefix', '/prefix/v1/entities/cart/42'],
     ['/two/parts/', '/two/parts/v1/entities/cart/42'],
   ])('puts the path of its URL before the path of a request: "%s"', async (prefix, expected) => {
-    const connection = connectHttp(`http://127.0.0.1:${port}${prefix}`);
+    const connection = connect(`http://127.0.0.1:${port}${prefix}`);
     expect((await connection.call(call)).text).toBe(expected);
     connection.close();
   });
@@ -35,9 +36,10 @@ describe('connectHttp', () => {
   it('keeps to the deployment that responds first, and to its region', async () => {
     const deployment = {};
     const callAs = (region: string, name: string) => {
-      const connection = connectHttp(`http://127.0.0.1:${port}/${name}`, undefined, name, {
-        region,
-        deployment,
+      const connection = connectTimed({
+        url: `http://127.0.0.1:${port}/${name}`,
+        name,
+        expected: { region, deployment },
       });
       return connection.call(call).finally(() => connection.close());
     };
@@ -49,7 +51,7 @@ describe('connectHttp', () => {
   });
 
   it('does not keep the request that has opened an idle connection', async () => {
-    const connection = connectHttp(`http://127.0.0.1:${port}`);
+    const connection = connect(`http://127.0.0.1:${port}`);
     onTestFinished(() => connection.close());
     const body = new WeakRef({ text: 'large' });
     await connection.call({ ...call, method: 'POST', body: body.deref() });
@@ -58,7 +60,7 @@ describe('connectHttp', () => {
   });
 
   it('accepts an IPv6 address in brackets', async () => {
-    const failed = connectHttp('http://[::1]:1').call(call);
+    const failed = connect('http://[::1]:1').call(call);
     await expect(failed).rejects.toThrow(NoResponse);
     await expect(failed).rejects.not.toThrow('ENOTFOUND');
   });
@@ -68,7 +70,7 @@ describe('connectHttp', () => {
     ['idempotency-key', 'invalid_mutation_id'],
     ['if-match', 'invalid_request'],
   ])('rejects a value that HTTP cannot carry in %s, and sends nothing', async (name, code) => {
-    const connection = connectHttp(`http://127.0.0.1:${port}`);
+    const connection = connect(`http://127.0.0.1:${port}`);
     for (const value of ['€', 'a\nb']) {
       const headers = { [name]: value };
       const rejected = connection.call({ ...call, headers });
@@ -80,7 +82,7 @@ describe('connectHttp', () => {
   });
 
   it('rejects a token that HTTP cannot carry, without repeating it', async () => {
-    const rejected = connectHttp(`http://127.0.0.1:${port}`, 'sécret€').call(call);
+    const rejected = connect(`http://127.0.0.1:${port}`, 'sécret€').call(call);
     await expect(rejected).rejects.toThrow(/^invalid_request: the bearer token has characters/);
     await expect(rejected).rejects.not.toThrow('sécret');
   });

@@ -11,70 +11,71 @@ import { isIP, type LookupFunction, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-names.js';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
-import { linesMediaType } from '@atoll/api/shared-calls.js';
-import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from '../api-call.js';
 import { NoResponse, RequestRejected } from '../errors.js';
-import { HangDetector, lateHealthMillisMax } from './hang-detector.js';
-import { HealthTimeout } from './health-timeout.js';
-import { sendWithToken, type TokenSource } from './token-source.js';
 import { withoutHttpSpan } from '../tracing.js';
 
 /** One request over an `HttpConnection`. */
-export interface HttpCall {
+export interface HttpRequest {
+  /** Calls share sockets. A health request and a feed each get a new one. */
+  readonly kind: 'call' | 'health' | 'feed';
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE';
   /** The path, including the query. */
   readonly path: string;
-  readonly headers?: Readonly<Record<string, string>>;
-  /** The body, which is sent as JSON. */
-  readonly body?: unknown;
-  /** In place of `body`: its JSON. */
-  readonly json?: string;
+  readonly headers: Readonly<Record<string, string>> | undefined;
+  readonly json: string | undefined;
+  readonly token: string | undefined;
+  readonly signal: AbortSignal | undefined;
+  /** Maximum wait for the addresses of the host name. */
+  readonly lookupMillis: number;
+  /** The process has begun to read a large body, which takes this time on the slowest link. */
+  onUpload(millis: number): void;
   /**
-   * Gets each line of a response in the format NDJSON when it arrives. `text` of the response is then empty.
+   * The headers have arrived. Later failures end the stream.
+   *
+   * @param wasConnected the request did not have to open its socket
    */
-  readonly onLine?: (line: string, headers: HttpResponse['headers']) => void;
-  /**
-   * Maximum wait for the start of the response, and between two of its parts. A large body gets further time
-   * when the process begins to read it.
-   */
-  readonly timeoutMillis: number;
-  /** The call fails if its connection carries nothing for this time. */
-  readonly silenceMillis?: number | undefined;
-  /** Called for each part of a response that arrives in several. */
-  readonly onProgress?: (() => void) | undefined;
-  readonly signal?: AbortSignal | undefined;
-  /**
-   * A health request does not wait for a token, and gets more than `timeoutMillis` if the address is distant.
-   */
-  readonly isHealthRequest?: boolean;
+  onResponse(response: HttpStream, wasConnected: boolean): void;
+  /** @param error NoResponse, or RequestRejected if another region has responded */
+  onError(error: Error): void;
 }
 
-export interface HttpResponse {
-  readonly status: number;
-  readonly headers: IncomingMessage['headers'];
-  readonly text: string;
+/** A response whose body is not read yet. */
+export interface HttpStream
+  extends AsyncIterable<Buffer>, Pick<IncomingMessage, 'statusCode' | 'headers' | 'complete' | 'destroyed'> {
+  /** Drops the body, and keeps the socket. */
+  resume(): void;
+  destroy(error?: Error): void;
 }
 
-/** Keep-alive connections to one process of a region. */
+/** A request that has no response yet. */
+export interface PendingRequest {
+  /** Ends the request, which then gets `onError`. */
+  destroy(cause: Error): void;
+  /** Calls `onError`. The request continues, but does not keep the process running. */
+  abandon(cause: Error): void;
+}
+
+/**
+ * Keep-alive sockets to one address of a region. `TimedConnection` adds the time limits. The simulation of
+ * the client replaces this interface, and runs everything above it.
+ */
 export interface HttpConnection {
+  /** @throws RequestRejected if a header value cannot be sent */
+  send(request: HttpRequest): PendingRequest;
+  closeIdleSockets(): void;
+  /** Calls in progress fail. A later request opens a new socket. */
+  close(): void;
+}
+
+export interface HttpAddress {
+  /** The base URL, for example `http://127.0.0.1:7410`. A path in it is a prefix of all requests. */
+  readonly url: string;
   /** The name of the connection in error messages. */
   readonly name: string;
-  /**
-   * @throws NoResponse; RequestRejected if the body or a header value cannot be sent, or another region has
-   *   responded
-   */
-  call(call: HttpCall): Promise<HttpResponse>;
-  /**
-   * Resolves when the headers have arrived. The body has no timeout; the caller reads it.
-   *
-   * @throws as `call`
-   */
-  open(call: HttpCall): Promise<IncomingMessage>;
-  /** See `HangDetector`. */
-  hangs(): number;
-  /** Calls in progress fail. */
-  close(): void;
+  readonly expected?: ExpectedRegion | undefined;
+  /** Gets the requests in place of the URL. */
+  readonly target?: ProcessTarget | undefined;
 }
 
 /**
@@ -115,20 +116,7 @@ const uploadMillisMin = 1_000;
  */
 const hostNames = new HostNames(systemNameService());
 
-/**
- * Creates the HTTP connection to one address of a region.
- *
- * @param url the base URL, for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
- * @param name the name of the connection in error messages
- * @param target gets the calls in place of the URL
- */
-export function connectHttp(
-  url: string,
-  tokenSource?: TokenSource,
-  name = url,
-  expected?: ExpectedRegion,
-  target?: ProcessTarget,
-): HttpConnection {
+export function connectHttp({ url, name, expected, target }: HttpAddress): HttpConnection {
   const named = new URL(url);
   const base = target ? new URL(`${named.protocol}//${target.address}`) : named;
   const host = hostOf(base);
@@ -140,18 +128,12 @@ export function connectHttp(
   const agent = secure
     ? new TlsAgent({ ...pool, ...(target && certifiedAs(hostOf(named))) })
     : new Agent(pool);
-  const send = (options: RequestOptions) =>
+  const start = (options: RequestOptions) =>
     withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
   const inProgress = new Set<ClientRequest>();
-  const healthTimeout = new HealthTimeout();
-  const hangDetector = new HangDetector();
 
-  const openWith = async (
-    token: string | undefined,
-    call: HttpCall,
-    useAgent: boolean,
-  ): Promise<IncomingMessage> => {
-    const json = call.body === undefined ? call.json : encodeBody(call.body);
+  const send = (request: HttpRequest): PendingRequest => {
+    const { kind, json, token, signal } = request;
     const body = json === undefined ? undefined : Buffer.from(json, 'utf8');
     const uploadMillis = Math.floor((body?.length ?? 0) / slowestBytesPerMillis);
     const headers = {
@@ -161,160 +143,72 @@ export function connectHttp(
       ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       ...(expected && { 'atoll-expect-region': expected.region }),
       ...(expected?.deployment.name !== undefined && { 'atoll-expect-deployment': expected.deployment.name }),
-      ...call.headers,
+      ...request.headers,
     };
     checkHeaders(headers);
-    let { timeoutMillis, silenceMillis } = call;
-    const { isHealthRequest = false } = call;
-    if (isHealthRequest) timeoutMillis = healthTimeout.atLeast(timeoutMillis);
-    const request = { beganMillis: performance.now() };
-    return new Promise((resolve, reject) => {
-      const resolver = createRequestResolver(timeoutMillis);
-      const outgoing = send({
-        agent: useAgent ? agent : false,
-        host,
-        lookup: resolver.lookup,
-        port: base.port,
-        method: call.method,
-        path: prefix + call.path,
-        headers,
-        timeout: silenceMillis,
-        ...(call.signal ? { signal: call.signal } : {}),
-      });
-      const fail = (error: Error): void => {
-        const { code } = error as NodeJS.ErrnoException;
-        const isUntrusted = outgoing.socket instanceof TLSSocket && !outgoing.socket.authorized;
-        const wasSent =
-          outgoing.socket !== null &&
-          !isUntrusted &&
-          !resolver.isWaiting() &&
-          !(error instanceof HostNameError) &&
-          code !== 'ECONNREFUSED' &&
-          code !== 'EHOSTUNREACH';
-        const message =
-          call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
-        const cause = resolver.isWaiting() ? `: the host name ${host} has not resolved yet` : '';
-        reject(new NoResponse(`${name}: ${message}${cause}`, wasSent, { cause: error }));
-      };
-      const late = (): void => {
-        const error = new Error(`no response within ${timeoutMillis} ms`);
-        if (!isHealthRequest) return void outgoing.destroy(error);
-        // The caller does not wait, but the request continues: its response shows the distance, and that its
-        // process does not hang.
-        fail(error);
-        hangDetector.noteLate(request);
-        outgoing.socket?.unref();
-        outgoing.once('response', (response) => response.destroy());
-        timer = setTimeout(() => outgoing.destroy(error), lateHealthMillisMax).unref();
-      };
-      let timer = setTimeout(late, timeoutMillis);
-      // The kernel and proxies take megabytes at once, so the progress of an upload is not visible. A process
-      // that is reading gets the time that the slowest link needs. One that hangs sends no `100 Continue`.
-      // The body does not wait for that.
-      outgoing.once('continue', () => {
-        clearTimeout(timer);
-        timer = setTimeout(late, (timeoutMillis += uploadMillis));
-        if (silenceMillis !== undefined) outgoing.setTimeout((silenceMillis += uploadMillis));
-      });
-      outgoing.on('error', fail);
-      outgoing.once('timeout', () => {
-        if (silenceMillis === undefined) return;
-        outgoing.destroy(new Error(`no response within ${silenceMillis} ms`));
-        // Behind a load balancer, idle connections may lead to the same process.
-        for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
-      });
-      if (useAgent || isHealthRequest) inProgress.add(outgoing);
-      outgoing.once('close', () => {
-        clearTimeout(timer);
-        inProgress.delete(outgoing);
-      });
-      let wasConnected = false;
-      outgoing.once('socket', (socket) => {
-        wasConnected = !socket.connecting;
-        // Node removes its own listener when a response has arrived completely, also if the request was just
-        // destroyed with an error.
-        if (!outgoing.reusedSocket) socket.on('error', ignoreError);
-        if (target) watchSocket(socket, target);
-      });
-      outgoing.once('response', (response) => {
-        clearTimeout(timer);
-        // A load balancer that responds by itself may be nearer than the region.
-        if ('atoll-region' in response.headers) {
-          healthTimeout.noteResponse(performance.now() - request.beganMillis, wasConnected);
-          if (isHealthRequest) hangDetector.noteResponse(request);
-        }
-        const rejection = expected && checkSender(response, expected, name);
-        if (rejection === undefined) return resolve(response);
-        reject(rejection);
-        response.destroy();
-      });
-      outgoing.end(body);
+    const resolver = createRequestResolver(request.lookupMillis);
+    const outgoing = start({
+      agent: kind === 'call' ? agent : false,
+      host,
+      lookup: resolver.lookup,
+      port: base.port,
+      method: request.method,
+      path: prefix + request.path,
+      headers,
+      ...(signal ? { signal } : {}),
     });
-  };
-
-  const open = (call: HttpCall, useAgent = true): Promise<IncomingMessage> => {
-    if (typeof tokenSource !== 'function') return openWith(tokenSource, call, useAgent);
-    if (call.isHealthRequest === true) return openWith(undefined, call, useAgent);
-    return sendWithToken(tokenSource, (token) => openWith(token, call, useAgent));
+    const fail = (error: Error): void => {
+      const { code } = error as NodeJS.ErrnoException;
+      const isUntrusted = outgoing.socket instanceof TLSSocket && !outgoing.socket.authorized;
+      const wasSent =
+        outgoing.socket !== null &&
+        !isUntrusted &&
+        !resolver.isWaiting() &&
+        !(error instanceof HostNameError) &&
+        code !== 'ECONNREFUSED' &&
+        code !== 'EHOSTUNREACH';
+      const message = signal?.aborted === true ? (signal.reason as Error).message : describeFailure(error);
+      const cause = resolver.isWaiting() ? `: the host name ${host} has not resolved yet` : '';
+      request.onError(new NoResponse(`${name}: ${message}${cause}`, wasSent, { cause: error }));
+    };
+    // A process that hangs sends no `100 Continue`. The body does not wait for that.
+    outgoing.once('continue', () => request.onUpload(uploadMillis));
+    outgoing.on('error', fail);
+    if (kind !== 'feed') inProgress.add(outgoing);
+    outgoing.once('close', () => inProgress.delete(outgoing));
+    let wasConnected = false;
+    outgoing.once('socket', (socket) => {
+      wasConnected = !socket.connecting;
+      // Node removes its own listener when a response has arrived completely, also if the request was just
+      // destroyed with an error.
+      if (!outgoing.reusedSocket) socket.on('error', ignoreError);
+      if (target) watchSocket(socket, target);
+    });
+    outgoing.once('response', (response) => {
+      const rejection = expected && checkSender(response, expected, name);
+      if (rejection === undefined) return request.onResponse(response, wasConnected);
+      request.onError(rejection);
+      response.destroy();
+    });
+    outgoing.end(body);
+    return {
+      destroy: (cause) => void outgoing.destroy(cause),
+      abandon(cause) {
+        fail(cause);
+        outgoing.socket?.unref();
+      },
+    };
   };
 
   return {
-    name,
-    hangs: () => hangDetector.hangs,
-    open: (call) => open(call, false),
-    async call(call) {
-      const response = await open(call);
-      try {
-        const text = await readAll(response, call);
-        return { status: response.statusCode ?? 0, headers: response.headers, text };
-      } catch (error) {
-        throw new NoResponse(`${name}: ${(error as Error).message}`, true, { cause: error });
-      }
+    send,
+    closeIdleSockets() {
+      for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
     },
     close() {
       for (const outgoing of inProgress) outgoing.destroy(new Error('the connection was closed'));
       agent.destroy();
     },
-  };
-}
-
-/** Several addresses of one region. After a call without a response, the next address gets the calls. */
-export function connectAny(
-  {
-    url,
-    otherUrls = [],
-    token,
-  }: {
-    readonly url: string;
-    readonly otherUrls?: readonly string[] | undefined;
-    readonly token?: TokenSource | undefined;
-  },
-  expected: ExpectedRegion,
-): HttpConnection {
-  const connect = (one: string) => connectHttp(one, token, `${expected.region} at ${one}`, expected);
-  let current = connect(url);
-  if (otherUrls.length === 0) return current;
-  const others = otherUrls.map(connect);
-  const use = async <T>(send: (connection: HttpConnection) => Promise<T>): Promise<T> => {
-    const used = current;
-    try {
-      return await send(used);
-    } catch (error) {
-      if (error instanceof NoResponse && used === current) {
-        others.push(used);
-        current = others.shift() ?? used;
-      }
-      throw error;
-    }
-  };
-  return {
-    get name() {
-      return current.name;
-    },
-    call: (call) => use((connection) => connection.call(call)),
-    open: (call) => use((connection) => connection.open(call)),
-    hangs: () => others.reduce((sum, other) => sum + other.hangs(), current.hangs()),
-    close: () => [current, ...others].forEach((connection) => connection.close()),
   };
 }
 
@@ -434,47 +328,4 @@ export function hasValidHeaders(headers: Readonly<Record<string, string>>): bool
   } catch {
     return false;
   }
-}
-
-/** @throws RequestRejected */
-export function encodeBody(body: unknown): string {
-  try {
-    return exactJson(body);
-  } catch (error) {
-    const { message } = error as Error;
-    const advice = message.endsWith('Symbol')
-      ? '; serverTime() cannot be a part of a value: give it a field of its own'
-      : '';
-    throw notSent('invalid_value', `expected JSON: ${message}${advice}`);
-  }
-}
-
-async function readAll(
-  response: IncomingMessage,
-  { timeoutMillis, onProgress, onLine }: HttpCall,
-): Promise<string> {
-  const { headers } = response;
-  const chunks: Buffer[] = [];
-  const readLines = (chunk: Buffer): void => {
-    const end = chunk.lastIndexOf('\n');
-    if (end < 0) return void chunks.push(chunk);
-    const text = Buffer.concat([...chunks.splice(0), chunk.subarray(0, end)]).toString('utf8');
-    chunks.push(chunk.subarray(end + 1));
-    for (const line of text.split('\n')) onLine?.(line, headers);
-  };
-  const hasLines = onLine !== undefined && headers['content-type']?.startsWith(linesMediaType) === true;
-  const stopped = () => response.destroy(new Error(`the response has stopped for ${timeoutMillis} ms`));
-  // Most responses arrive together with their headers.
-  const timer = response.complete ? undefined : setTimeout(stopped, timeoutMillis);
-  try {
-    for await (const chunk of response) {
-      if (hasLines) readLines(chunk as Buffer);
-      else chunks.push(chunk as Buffer);
-      timer?.refresh();
-      if (!response.complete) onProgress?.();
-    }
-  } finally {
-    clearTimeout(timer);
-  }
-  return Buffer.concat(chunks).toString('utf8');
 }

@@ -1,7 +1,8 @@
 /** The format of a request that several calls share: `POST /v1/calls/read` and `POST /v1/calls/write`. */
 import { linesMediaType, sharedRoutes, type CallKind } from '@atoll/api/shared-calls.js';
 import type { ApiCall } from '../api-call.js';
-import { hasValidHeaders, type HttpCall, type HttpResponse } from './http-connection.js';
+import { hasValidHeaders } from './http-connection.js';
+import type { HttpCall, HttpResponse } from './timed-connection.js';
 
 /** A call of the API with its time limits. `json` is its body. */
 export type RegionCall = HttpCall & Partial<Pick<ApiCall, 'route' | 'parameters' | 'waitsForRegions'>>;

@@ -1,6 +1,7 @@
-import type { IncomingMessage } from 'node:http';
 import { messageOf } from '@atoll/core/errors.js';
+import type { Clock } from '../clock.js';
 import { NoResponse } from '../errors.js';
+import type { HttpStream } from './http-connection.js';
 
 /** An access token, or a function that returns the present one. */
 export type TokenSource = string | (() => string | Promise<string>);
@@ -25,27 +26,28 @@ const tokens = new WeakMap<TokenFunction, Promise<string>>();
  * @throws NoResponse if the function fails, so the call is retried
  */
 export async function sendWithToken(
+  clock: Clock,
   source: TokenFunction,
-  send: (token: string) => Promise<IncomingMessage>,
-): Promise<IncomingMessage> {
-  const token = cachedToken(source);
+  send: (token: string) => Promise<HttpStream>,
+): Promise<HttpStream> {
+  const token = cachedToken(clock, source);
   const response = await send(await token);
   if (response.statusCode !== 401) return response;
   response.resume();
-  return send(await cachedToken(source, token));
+  return send(await cachedToken(clock, source, token));
 }
 
 /**
  * Call it after `permission_denied`. The token is valid, so it would stay in use although the function has
  * one with more permissions by now. Calls do not wait for the function, and keep the old token if it fails.
  */
-export function renewToken(source: TokenSource | undefined): void {
+export function renewToken(clock: Clock, source: TokenSource | undefined): void {
   if (typeof source !== 'function') return;
-  const now = performance.now();
+  const now = clock.monotonicMillis();
   if (now - (renewals.get(source) ?? -Infinity) < renewalMillisMin) return;
   renewals.set(source, now);
   const denied = tokens.get(source);
-  const asked = ask(source);
+  const asked = ask(clock, source);
   asked.then(
     () => tokens.get(source) === denied && tokens.set(source, asked),
     () => undefined,
@@ -53,19 +55,19 @@ export function renewToken(source: TokenSource | undefined): void {
 }
 
 /** All requests that were rejected with the same token cause one call of the function. */
-function cachedToken(source: TokenFunction, rejected?: Promise<string>): Promise<string> {
+function cachedToken(clock: Clock, source: TokenFunction, rejected?: Promise<string>): Promise<string> {
   const known = tokens.get(source);
   if (known !== undefined && known !== rejected) return known;
-  const asked = ask(source);
+  const asked = ask(clock, source);
   tokens.set(source, asked);
   asked.catch(() => tokens.delete(source));
   return asked;
 }
 
-async function ask(source: TokenFunction): Promise<string> {
-  let timer: NodeJS.Timeout | undefined;
+async function ask(clock: Clock, source: TokenFunction): Promise<string> {
+  let cancel: (() => void) | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`no result within ${tokenMillisMax} ms`)), tokenMillisMax);
+    cancel = clock.after(tokenMillisMax, () => reject(new Error(`no result within ${tokenMillisMax} ms`)));
   });
   try {
     // A file usually ends with a line break.
@@ -75,6 +77,6 @@ async function ask(source: TokenFunction): Promise<string> {
       cause,
     });
   } finally {
-    clearTimeout(timer);
+    cancel?.();
   }
 }

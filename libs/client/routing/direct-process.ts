@@ -1,6 +1,8 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { Clock } from '../clock.js';
 import { AtollError } from '../errors.js';
-import type { HttpConnection, HttpResponse, ProcessTarget } from '../http/http-connection.js';
+import type { ProcessTarget } from '../http/http-connection.js';
+import type { HttpResponse, TimedConnection } from '../http/timed-connection.js';
 import { showsRegionDown } from '../retry-decision.js';
 import { backoffMillis, classifyFailure } from '../retry.js';
 import { ProcessFailed } from './process-failed.js';
@@ -21,8 +23,9 @@ export interface DirectProcessOptions {
   readonly address: string;
   /** Calls without any response for this time are followed by a probe. */
   readonly connectMillis: number;
+  readonly clock: Clock;
   /** Opens connections with or without the access token. */
-  readonly connect: (target: ProcessTarget, token: 'with token' | 'without token') => HttpConnection;
+  readonly connect: (target: ProcessTarget, token: 'with token' | 'without token') => TimedConnection;
 }
 
 /**
@@ -39,8 +42,8 @@ export interface DirectProcessOptions {
  * end shows that another program may have the address now.
  */
 export class DirectProcess {
-  private readonly calls: HttpConnection;
-  private readonly probes: HttpConnection;
+  private readonly calls: TimedConnection;
+  private readonly probes: TimedConnection;
   private state: 'unverified' | 'verified' | 'retired' = 'unverified';
   private isProbing = false;
   /** The number of failures since the last call that was served. */
@@ -48,7 +51,7 @@ export class DirectProcess {
   private nextProbeMillis = -Infinity;
   private pendingCalls = 0;
   private hasResponded = false;
-  private watchdog: NodeJS.Timeout | undefined;
+  private cancelWatchdog: (() => void) | undefined;
 
   /** @throws TypeError if the address is not valid */
   constructor(private readonly options: DirectProcessOptions) {
@@ -69,11 +72,11 @@ export class DirectProcess {
    * @throws ProcessFailed if another process of the region might serve the call; else what `send` throws
    */
   async call(
-    send: (connection: HttpConnection, onProgress: () => void) => Promise<HttpResponse>,
+    send: (connection: TimedConnection, onProgress: () => void) => Promise<HttpResponse>,
     signal?: AbortSignal,
   ): Promise<HttpResponse> {
     this.pendingCalls += 1;
-    this.watchdog ??= this.startWatchdog();
+    this.cancelWatchdog ??= this.watch(0);
     try {
       const response = await send(this.calls, () => void (this.hasResponded = true));
       this.noteServed();
@@ -98,7 +101,7 @@ export class DirectProcess {
    * Checks that the address still leads to the process. That also keeps the connection of the probes open.
    */
   probe(): void {
-    if (this.isProbing || performance.now() < this.nextProbeMillis) return;
+    if (this.isProbing || this.options.clock.monotonicMillis() < this.nextProbeMillis) return;
     this.isProbing = true;
     void this.isAtAddress().then((isThere) => {
       this.isProbing = false;
@@ -146,25 +149,26 @@ export class DirectProcess {
 
   private pauseProbes(): void {
     this.failures += 1;
-    this.nextProbeMillis = performance.now() + backoffMillis(this.failures, pauseMillisMax);
+    const { clock } = this.options;
+    this.nextProbeMillis =
+      clock.monotonicMillis() + backoffMillis(this.failures, pauseMillisMax, clock.fraction());
   }
 
   /**
    * Ends the calls of a process that hangs, or whose packets are dropped. A slow one sends parts of
    * responses, or responds to a probe.
    */
-  private startWatchdog(): NodeJS.Timeout {
-    const { connectMillis } = this.options;
-    let silentTicks = 0;
-    return setInterval(() => {
-      silentTicks = this.hasResponded ? 0 : silentTicks + 1;
+  private watch(silentTicksBefore: number): () => void {
+    const { connectMillis, clock } = this.options;
+    const tick = (): void => {
+      const silentTicks = this.hasResponded ? 0 : silentTicksBefore + 1;
       this.hasResponded = false;
-      if (this.pendingCalls === 0) {
-        clearInterval(this.watchdog);
-        this.watchdog = undefined;
-      } else if (silentTicks === 1) this.probe();
+      this.cancelWatchdog = this.pendingCalls === 0 ? undefined : this.watch(silentTicks);
+      if (this.pendingCalls === 0) return;
+      if (silentTicks === 1) this.probe();
       else if (silentTicks * connectMillis >= silenceMillisMax) this.calls.close();
-    }, connectMillis).unref();
+    };
+    return clock.after(connectMillis, tick, true);
   }
 }
 

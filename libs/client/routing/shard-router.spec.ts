@@ -103,17 +103,17 @@ describe('a client that is given the address of a process', () => {
   });
 
   it('stays with a process whose response fills the link, and delays the probe', async () => {
-    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
     onTestFinished(() => void vi.useRealTimers());
     let respond = asProcess('owner');
     const owner = await serve((request, response) => respond(request, response));
-    const { read } = await clientOf(owner.address);
+    const { read } = await clientOf(owner.address, { connectMillis: 2_000 });
     await expect.poll(read).toBe('owner');
     const sendSlowly = async (response: ServerResponse): Promise<void> => {
       for (const part of '{"version":"slow"}') {
         await new Promise((resolve) => response.write(part, resolve));
         for (let turn = 0; turn < 3; turn += 1) await nextTurn();
-        vi.advanceTimersByTime(60_000);
+        vi.advanceTimersByTime(2_000);
       }
       response.end();
     };

@@ -1,7 +1,7 @@
 import type { EntityRef, Routes } from '@atoll/api/types.js';
 import { shardOfEntity, type Layout } from '@atoll/core/events/sharding.js';
 import { AtollError, NoResponse } from '../errors.js';
-import type { HttpResponse } from '../http/http-connection.js';
+import type { HttpResponse } from '../http/timed-connection.js';
 import { DirectProcess, type DirectProcessOptions } from './direct-process.js';
 
 /**
@@ -17,7 +17,10 @@ const refreshMillis = 10_000;
 /** The routes of a client that was idle for longer are not used. */
 const ageMillisMax = 60_000;
 
-export interface ShardRouterOptions extends Pick<DirectProcessOptions, 'connectMillis' | 'connect'> {
+export interface ShardRouterOptions extends Pick<
+  DirectProcessOptions,
+  'connectMillis' | 'clock' | 'connect'
+> {
   /** The configured address of the region. */
   readonly url: string;
   /** Asks the configured address, and no other. */
@@ -52,7 +55,7 @@ export class ShardRouter {
     // The region reports a type or an id that is no string.
     if (table === undefined || typeof entity.type !== 'string' || typeof entity.id !== 'string')
       return undefined;
-    const ageMillis = performance.now() - table.fetchedMillis;
+    const ageMillis = this.options.clock.monotonicMillis() - table.fetchedMillis;
     if (ageMillis > refreshMillis) this.refresh();
     if (ageMillis > ageMillisMax) return undefined;
     const owner = table.owners.get(shardOfEntity(entity, table.layout));
@@ -86,9 +89,11 @@ export class ShardRouter {
   }
 
   private refresh(): void {
-    if (this.isClosed || performance.now() < this.nextFetchMillis) return;
+    if (this.isClosed || this.options.clock.monotonicMillis() < this.nextFetchMillis) return;
     this.nextFetchMillis = Infinity;
-    void this.fetch().then((pauseMillis) => (this.nextFetchMillis = performance.now() + pauseMillis));
+    void this.fetch().then(
+      (pauseMillis) => (this.nextFetchMillis = this.options.clock.monotonicMillis() + pauseMillis),
+    );
   }
 
   /** @returns the pause before the next fetch */
@@ -105,13 +110,14 @@ export class ShardRouter {
   }
 
   private use({ version, shards, partitionKeys, processes }: Routes): void {
-    const { url, connectMillis, connect } = this.options;
+    const { url, connectMillis, clock, connect } = this.options;
     const owners = new Map<number, DirectProcess>();
     const named = new Set<DirectProcess>();
     for (const { id, address, shards: owned } of processes) {
       if (!mayCall(url, address)) continue;
       const key = `${id} ${address}`;
-      const process = this.processes.get(key) ?? new DirectProcess({ id, address, connectMillis, connect });
+      const process =
+        this.processes.get(key) ?? new DirectProcess({ id, address, connectMillis, clock, connect });
       this.processes.set(key, process);
       named.add(process);
       for (const shard of owned) owners.set(shard, process);
@@ -125,7 +131,12 @@ export class ShardRouter {
     const types = new Map(
       Object.entries(partitionKeys).map(([type, idBefore]) => [type, { partitionBy: { idBefore } }]),
     );
-    const table = { version, layout: { shards, types }, owners, fetchedMillis: performance.now() };
+    const table = {
+      version,
+      layout: { shards, types },
+      owners,
+      fetchedMillis: this.options.clock.monotonicMillis(),
+    };
     this.table = processes.length === 0 ? undefined : table;
   }
 }

@@ -22,7 +22,8 @@ const firstAttemptAgeMillisMax = 23 * 3_600_000;
  * @throws AtollError `mutation_expired` if the id expires soon, and no earlier attempt has used it
  */
 export async function checkKeyAge(failover: Failover, mutationId: string): Promise<void> {
-  if (Date.now() - (originOf(mutationId)?.createdMillis ?? Infinity) <= firstAttemptAgeMillisMax) return;
+  const ageMillis = failover.clock.wallMillis() - (originOf(mutationId)?.createdMillis ?? Infinity);
+  if (ageMillis <= firstAttemptAgeMillisMax) return;
   if ((await findWrite(failover, mutationId)).earlier !== undefined) return;
   const detail =
     'the idempotency key is older than 23 hours, so no units were taken; use a new key. If the key is new, correct the clock of this process; a test that fakes Date can use a key without a time, such as randomUUID()';
@@ -59,14 +60,18 @@ export async function findWrite(
   const silent = failover.down.map(({ region }) => region);
   const found = await Promise.all(
     failover.serving.map(async (region) => {
+      const abort = new AbortController();
+      const cancel = failover.clock.after(lookupMillis, () => abort.abort());
       try {
-        return await region.writeStatus(mutationId, { signal: AbortSignal.timeout(lookupMillis) });
+        return await region.writeStatus(mutationId, { signal: abort.signal });
       } catch (error) {
         if (!(error instanceof AtollError)) throw error;
         if (error.code === 'write_not_found') return undefined;
         if (!error.retryable) throw error;
         silent.push(region.region);
         return undefined;
+      } finally {
+        cancel();
       }
     }),
   );

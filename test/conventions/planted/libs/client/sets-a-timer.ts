@@ -1,0 +1,2 @@
+export const timer = setTimeout(() => undefined, 1);
+export const signal = AbortSignal.timeout(1);
