@@ -51,7 +51,7 @@ export class DirectProcess {
   private nextProbeMillis = -Infinity;
   private pendingCalls = 0;
   private hasResponded = false;
-  private cancelWatchdog: (() => void) | undefined;
+  private isWatching = false;
 
   /** @throws TypeError if the address is not valid */
   constructor(private readonly options: DirectProcessOptions) {
@@ -76,7 +76,7 @@ export class DirectProcess {
     signal?: AbortSignal,
   ): Promise<HttpResponse> {
     this.pendingCalls += 1;
-    this.cancelWatchdog ??= this.watch(0);
+    if (!this.isWatching) this.watch(0);
     try {
       const response = await send(this.calls, () => void (this.hasResponded = true));
       this.noteServed();
@@ -158,17 +158,19 @@ export class DirectProcess {
    * Ends the calls of a process that hangs, or whose packets are dropped. A slow one sends parts of
    * responses, or responds to a probe.
    */
-  private watch(silentTicksBefore: number): () => void {
+  private watch(silentTicksBefore: number): void {
     const { connectMillis, clock } = this.options;
     const tick = (): void => {
       const silentTicks = this.hasResponded ? 0 : silentTicksBefore + 1;
       this.hasResponded = false;
-      this.cancelWatchdog = this.pendingCalls === 0 ? undefined : this.watch(silentTicks);
+      this.isWatching = false;
       if (this.pendingCalls === 0) return;
+      this.watch(silentTicks);
       if (silentTicks === 1) this.probe();
       else if (silentTicks * connectMillis >= silenceMillisMax) this.calls.close();
     };
-    return clock.after(connectMillis, tick, true);
+    this.isWatching = true;
+    clock.after(connectMillis, tick, true);
   }
 }
 
