@@ -4,11 +4,12 @@ import { distantHealthMillisMax } from './http/health-timeout.js';
 import type { RegionClient } from './region-client.js';
 import { showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
+import { CatchUp } from './routing/catch-up.js';
 import { cutOffLeaderOf, LeaderDetours, type DetourCall } from './routing/leader-detours.js';
 import { ProcessFailed } from './routing/process-failed.js';
 import { traceAttempts } from './tracing.js';
 
-/** A region that is down is asked at most this often whether it serves again. */
+/** A region that is down or behind is asked at most this often whether it has recovered. */
 const probeIntervalMillis = 1_000;
 
 /**
@@ -44,11 +45,18 @@ class RetryBudget {
  *   up ──────────────────────────────────────────────────────▶ down
  *      ◀──────────────────────────────────────────────────────
  *        a health request succeeds; one is sent with the next call, at most once a second
+ *
+ *             it is down, and a call goes to a more distant region
+ *   current ──────────────────────────────────────────────────────▶ behind
+ *           ◀──────────────────────────────────────────────────────
+ *             it is up, and has caught up with the region in use, or all current regions are down
  * ```
  */
 interface Target {
   readonly client: RegionClient;
   isDown: boolean;
+  /** Present while the region is behind: it may be missing what the client has written in another region. */
+  catchUp?: CatchUp | undefined;
   /**
    * The last health request had no response in time, and no call had one meanwhile. The region is dead, busy
    * or distant.
@@ -122,7 +130,7 @@ interface Attempt {
 
 const noResponse = 'no response, nor to a health request';
 
-/** Sends calls to the nearest region that serves. The first region is the nearest. */
+/** Sends calls to the nearest region that serves and is not behind. The first region is the nearest. */
 export class Failover {
   private readonly targets: readonly Target[];
   readonly names: readonly string[];
@@ -155,8 +163,9 @@ export class Failover {
     return this.options.timeoutMillis;
   }
 
+  /** True if another region is down or behind. Its writes may then take long to reach this region. */
   isAnyOtherDown(region: RegionClient): boolean {
-    return this.targets.some(({ client, isDown }) => isDown && client !== region);
+    return this.targets.some((target) => !isUsable(target) && target.client !== region);
   }
 
   /** The region that the next call is sent to. */
@@ -244,6 +253,8 @@ export class Failover {
 
   private async attempt<T>(send: Send<T>, attempt: Attempt): Promise<T> {
     const { target } = attempt;
+    for (const nearer of this.targets.slice(0, this.targets.indexOf(target)))
+      if (nearer.isDown) nearer.catchUp = new CatchUp(nearer.client, this.clock);
     try {
       const result = await this.watch(send, attempt);
       target.respondedMillis = this.clock.monotonicMillis();
@@ -335,13 +346,14 @@ export class Failover {
   }
 
   /**
-   * The nearest of these regions that serves, in the order of the detour if there is one. If all are down,
-   * the first.
+   * The nearest of these regions that serves, in the order of the detour if there is one. A region that is
+   * behind comes after the others. If all are down, the first.
    */
   private choose(regions: readonly string[], detour?: DetourCall): Target {
-    // Also regions behind the chosen one: they may have units, a page or an earlier attempt.
-    for (const target of this.targets) if (target.isDown) this.probe(target);
+    // Also regions after the chosen one: they may have units, a page or an earlier attempt.
+    for (const target of this.targets) if (!isUsable(target)) this.probe(target);
     const allowed = this.targets.filter(({ client }) => regions.includes(client.region));
+    allowed.sort((a, b) => Number(isUsable(b)) - Number(isUsable(a)));
     if (detour) allowed.sort((a, b) => detour.rankOf(a.client.region) - detour.rankOf(b.client.region));
     const chosen = allowed.find(({ isDown }) => !isDown) ?? allowed[0];
     if (chosen === undefined) throw new Error('a client needs at least one region');
@@ -352,7 +364,17 @@ export class Failover {
     const now = this.clock.monotonicMillis();
     if (now - target.probedMillis < probeIntervalMillis) return;
     target.probedMillis = now;
-    void this.check(target.client);
+    void this.recover(target);
+  }
+
+  private async recover(target: Target): Promise<void> {
+    const serves = await this.check(target.client);
+    const { catchUp } = target;
+    if (!serves || catchUp === undefined) return;
+    const inUse = this.targets.find(isUsable);
+    const isCurrent = inUse === undefined || (await catchUp.isComplete(inUse.client));
+    // The region may have been down again in the meantime.
+    if (isCurrent && target.catchUp === catchUp) target.catchUp = undefined;
   }
 
   /**
@@ -389,6 +411,10 @@ export class Failover {
     }
     return response;
   }
+}
+
+function isUsable({ isDown, catchUp }: Target): boolean {
+  return !isDown && catchUp === undefined;
 }
 
 /**

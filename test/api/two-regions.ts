@@ -81,6 +81,11 @@ export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly Stati
     servers: {
       cut: () => servers.cut(),
       heal: () => servers.heal(),
+      /** Sets the time that a message takes between the regions. */
+      delay(millis: number): void {
+        servers.links.delay('us', 'eu', millis);
+        servers.links.delay('eu', 'us', millis);
+      },
       /** The region builds its indexes again, and gets no further until the returned function is called. */
       holdIndexes(region: Region): () => void {
         const database = servers.databases.get(region)!;

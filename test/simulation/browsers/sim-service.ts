@@ -84,6 +84,7 @@ type Options = Parameters<RegionClient['change']>[2];
 type Methods =
   | 'types'
   | 'barrier'
+  | 'awaitBarrier'
   | 'list'
   | 'read'
   | 'transact'
@@ -112,6 +113,9 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
 
   readonly barrier: RegionClient['barrier'] = async (options) =>
     (await this.execute('CreateBarrier', {}, options)).token;
+
+  readonly awaitBarrier: RegionClient['awaitBarrier'] = (token, maxWaitMillis) =>
+    this.execute('AwaitBarrier', { path: { token } }, { maxWaitMillis });
 
   readonly list: RegionClient['list'] = (type, query, options) =>
     this.execute('ListEntities', { path: { type }, query }, options);
