@@ -288,7 +288,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'This region has not received everything that the request depends on',
     meaning:
       'The events that the session token or `observed` requires did not arrive within `Atoll-Max-Wait`. Or an earlier write to a strong entity still waits for a majority.',
-    whatToDo: 'Retry, allow a longer `Atoll-Max-Wait`, or use the region that issued the token.',
+    whatToDo:
+      'Retry, allow a longer `Atoll-Max-Wait`, or use the region that issued the token. If the error of a write has `caughtUpSession`, only other shards are behind: the write can use that token instead.',
+    properties: ['caughtUpSession'],
   },
   index_not_ready: {
     httpStatus: 503,

@@ -58,6 +58,8 @@ export type TransactionResult = ResponseOf<'Transact'>;
 
 /** An RFC 9457 problem. */
 export interface Problem extends Omit<Plain<z.output<typeof problem>>, 'type'> {
+  /** The token for a write to continue with, if the code is `not_caught_up` and its shard is not behind. */
+  readonly caughtUpSession?: string;
   /** The session token to continue with, if the code is `session_lost_writes`. */
   readonly session?: string;
   /**

@@ -2,11 +2,11 @@ import type { Clock } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
 
-/** The longest wait of one request. A round that ends within this time shows that the region has caught up. */
+/** The longest wait of one request. A region has caught up if a round ends within this time. */
 const waitMillis = 1_000;
 /** On a slow link, no round is that fast. This many rounds leave only the usual replication lag. */
 const roundsMax = 3;
-/** A proxy can reject all barriers. The client then cannot compare the regions, and stops after so many tries. */
+/** A proxy can reject all barriers. After this many rejections, the client stops comparing the regions. */
 const rejectionsMax = 30;
 
 /**

@@ -55,7 +55,7 @@ export interface CommandHandlerParts {
   readonly sessions: Sessions;
   readonly stableVector: (shard: number) => VersionVector;
   readonly escrowTransfers: Pick<EscrowTransfers, 'hasEscrow'>;
-  readonly commandRouter: Pick<CommandRouter, 'waitForMajority' | 'decide'>;
+  readonly commandRouter: Pick<CommandRouter, 'waitForMajority' | 'consistencyOf' | 'decide'>;
   readonly ackTracker: AckTracker;
 }
 
@@ -225,12 +225,30 @@ export class CommandHandler {
   /**
    * Waits until this region has what the client has seen.
    *
+   * A client may send the write again without its token. A removal would then miss the client's own writes to
+   * the entity. So if only other shards are behind, the error has a token without those shards.
+   *
    * @throws OperatingError not_caught_up
    */
-  private async waitForSession({ command, session, deadlineMillis }: Write, wait: Wait): Promise<void> {
-    const causal = command.consistency === 'causal';
-    if (session.size > 0)
-      await this.parts.cursors.waitUntilCovered(session, causal ? 'causal' : 'stored', deadlineMillis, wait);
+  private async waitForSession(write: Write, wait: Wait): Promise<void> {
+    const { command, shard, session, prepared, deadlineMillis } = write;
+    if (session.size === 0) return;
+    const { commandRouter, cursors, ownedShards, sessions } = this.parts;
+    if (command.consistency === 'causal')
+      return cursors.waitUntilCovered(session, 'causal', deadlineMillis, wait);
+    try {
+      await cursors.waitUntilCovered(session, 'stored', deadlineMillis, wait);
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code !== 'not_caught_up') throw error;
+      const stored = new Map([...session].filter((entry) => cursors.hasStored(new Map([entry]))));
+      const isShardBehind = session.has(shard) && !stored.has(shard);
+      // The leader has all writes of a strong entity. Only the shard's owner knows whether it is strong now.
+      const isStrong =
+        ownedShards.stateOf(shard) && commandRouter.consistencyOf(shard, prepared) === 'strong';
+      if (isShardBehind && !isStrong) throw error;
+      const properties = { caughtUpSession: sessions.issue(stored) };
+      throw new OperatingError(error.code, error.message, { properties });
+    }
   }
 
   /**

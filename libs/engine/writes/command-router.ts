@@ -259,7 +259,7 @@ export class CommandRouter {
    *
    * @throws OperatingError owner_moved
    */
-  private consistencyOf(shard: number, command: PreparedCommand): Consistency {
+  consistencyOf(shard: number, command: PreparedCommand): Consistency {
     const { types } = this.context;
     const { ownedShards } = this.parts;
     const state = ownedShards.stateOf(shard);

@@ -283,6 +283,13 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
     await sendChange(send, cart('lost'), view, { 'atoll-session': write.session });
     state.actors = actors;
   },
+  async not_caught_up(send) {
+    servers.links.isolate('eu', ['us', 'ap']);
+    const { commands } = servers.at('eu').process;
+    const write = { entity: cart('ahead'), kind: 'update', ...view } as const;
+    const { session } = await commands.handle(write, { maxWaitMillis: 5_000 });
+    await sendChange(send, cart('elsewhere'), view, { 'atoll-session': session, 'atoll-max-wait': '0' });
+  },
   async index_not_ready(send) {
     const database = servers.databases.get('us')!;
     database.indexBuildStep = 0;

@@ -8,6 +8,7 @@ import { traceparentOfCall, traceRetry } from '../../tracing.js';
 import type { SessionSender } from '../session-sender.js';
 import type { SessionTokens } from '../session-tokens.js';
 import { joinTokens, noteReadableType, shortenTokens } from '../token-join.js';
+import { caughtUpSessionOf } from './removals.js';
 import { WriteAttempts } from './write-attempts.js';
 
 export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
@@ -27,6 +28,8 @@ export interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitM
    * The types of a write, which needs leaders if they are strong. A transaction names only its first type.
    */
   readonly writtenTypes?: readonly string[] | undefined;
+  /** Whether the write removes something. It is called only while a region is behind the session. */
+  readonly removes?: () => Promise<boolean>;
 }
 
 /**
@@ -120,7 +123,7 @@ export class SessionCalls {
 
   /**
    * Sends a request with what the session has seen. If no region in reach has that, sends it without, unless
-   * a level was requested.
+   * a level was requested. A removal continues only without the shards of other entities.
    */
   send<T extends { readonly session: string | null }>(
     type: string,
@@ -142,6 +145,7 @@ export class SessionCalls {
       isRetriedByCaller = false,
       waitsForRoom,
       writtenTypes,
+      removes,
     }: SendOptions,
     request: Attempt<T>,
   ): Promise<{ readonly result: T; readonly syncing: boolean }> {
@@ -149,7 +153,9 @@ export class SessionCalls {
     // The other levels also cover what an earlier call has continued without. A leader needs no token for
     // that.
     const needsAll = !mayBeBehind && consistency !== 'strong';
-    if (needsAll) this.tokens.takeBack();
+    // So does a removal. The region was behind a moment ago, so the removal waits only briefly.
+    const isLateRemoval = this.tokens.isIncomplete && removes !== undefined && (await removes());
+    if (needsAll || isLateRemoval) this.tokens.takeBack();
     if (this.tokens.hasTooMany && !isIndependent) await this.combineTokens(type);
     const isRead = writtenTypes === undefined;
     const attempt = async (session: string | undefined): Promise<T> => {
@@ -157,7 +163,8 @@ export class SessionCalls {
       const result = await this.failover.call(
         (region, signal) => {
           const isBehind =
-            session !== undefined && (this.failover.isAnyOtherDown(region) || this.tokens.isIncomplete);
+            session !== undefined &&
+            (this.failover.isAnyOtherDown(region) || this.tokens.isIncomplete || isLateRemoval);
           const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
           return request(region, {
             session,
@@ -184,7 +191,7 @@ export class SessionCalls {
       return result;
     };
     // Another call may have set tokens aside while they were combined.
-    if (needsAll) this.tokens.takeBack();
+    if (needsAll || (this.tokens.isIncomplete && removes && (await removes()))) this.tokens.takeBack();
     const sent = isIndependent ? undefined : this.tokens.current;
     // Another call can take the tokens back before the response arrives.
     const syncing = mayBeBehind && this.tokens.isIncomplete;
@@ -195,8 +202,11 @@ export class SessionCalls {
       const isBehind = isNotCaughtUp(error) || (isRead && cutOffLeaderOf(error) !== undefined);
       if (!isBehind || sent === undefined || consistency !== undefined) throw error;
       this.tokens.setAside(sent);
+      const isRemoval = (await removes?.()) === true;
+      const kept = isRemoval ? caughtUpSessionOf(error) : undefined;
+      if (isRemoval && kept === undefined) throw error;
       traceRetry(error, (error as AtollError).region);
-      return { result: await attempt(undefined), syncing: true };
+      return { result: await attempt(kept), syncing: true };
     }
   }
 
@@ -288,6 +298,6 @@ function leadersOfWrite(types: readonly string[]): string | undefined {
   return types.every((type) => type === types[0]) ? types[0] : undefined;
 }
 
-function isNotCaughtUp(error: unknown): boolean {
+export function isNotCaughtUp(error: unknown): boolean {
   return error instanceof AtollError && error.code === 'not_caught_up';
 }
