@@ -28,6 +28,8 @@ export class BatchData {
   readonly idsAssumedNew = new Set<string>();
   /** The loaded records of write numbers that have no holder any more (`findOrphans`). */
   readonly orphans = new Set<MutationRow>();
+  /** The loaded records of write numbers whose holder may still be discarded (`findUndecided`). */
+  readonly undecided = new Set<MutationRow>();
   private readonly entities = new Map<string, CachedEntity | undefined>();
   private readonly mutationRows = new Map<string, readonly MutationRow[]>();
   private readonly events = new Map<string, Event>();

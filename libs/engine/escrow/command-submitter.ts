@@ -14,6 +14,7 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { EscrowTransfers } from './escrow-transfers.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Wait } from '../overload/waiting-calls.js';
+import { NumberUnsettled } from '../shard/write-numbers.js';
 
 interface RejectedCommand {
   readonly shard: number;
@@ -81,7 +82,9 @@ export class CommandSubmitter {
     if (command.isDryRun && error.code === 'insufficient_escrow') return undefined;
     switch (error.code) {
       case 'not_caught_up':
-        return wait.tryTakeSlot() ? progress.next(leftMillis) : undefined;
+        if (!wait.tryTakeSlot()) return undefined;
+        if (error instanceof NumberUnsettled) return sleep(clock, Math.min(leftMillis, retryPauseMillis));
+        return progress.next(leftMillis);
       // All regions must first apply an earlier event, such as the delete of an entity that is now created
       // again.
       case 'not_yet_stable':

@@ -11,7 +11,7 @@ import type { EventLog } from '../ports/event-log.js';
 import type { ErasureRow } from '../ports/stores/erasure-store.js';
 import type { ArrivalPage } from '../ports/stores/event-store.js';
 import { isWriteNumber } from '@atoll/core/events/write-number.js';
-import { findOrphans, holderIdOf, recordIdOf } from '../batch/write-numbers.js';
+import { findOrphans, holderIdOf, recordIdOf } from '../shard/write-numbers.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import type { ShardStore, UnappliedRow } from '../ports/stores/shard-store.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';

@@ -32,6 +32,7 @@ import { checkSidesStored } from './conflict-checks.js';
 import { EventOrigins } from './event-origins.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
+import { NumberChecks } from './number-checks.js';
 import { checkOutbox, checkValuesPublished } from './publishing-checks.js';
 import { checkAddress, checkDeclaredFields, checkNoKey, checkOwnEvent } from './release-checks.js';
 import { checkLoss, RetentionChecks, type Compaction } from './retention-checks.js';
@@ -75,6 +76,7 @@ export class Observer {
   private readonly strong: StrongChecks;
   private readonly guarantees: GuaranteeChecks;
   private readonly retention: RetentionChecks;
+  private readonly numbers: NumberChecks;
   /**
    * Events that were ever quarantined or undecided in a region. They do not delay events that depend on them
    * (PROTOCOL §7); a causal reader of the effect waits for them instead, which `checkSession` checks.
@@ -97,6 +99,7 @@ export class Observer {
     this.strong = new StrongChecks(world.regions, { storedIn, isLost });
     this.guarantees = new GuaranteeChecks(world, { storedIn, isLost });
     this.retention = new RetentionChecks(world);
+    this.numbers = new NumberChecks(world);
   }
 
   /** Fails the run, unless a fork has ended the promises. */
@@ -125,6 +128,7 @@ export class Observer {
         this.commits.check(memory, part);
         if (!this.hasLostDecisions) this.strong.check(memory, part);
         checkGroups(memory, part);
+        this.numbers.check(memory, part);
         checkOutbox(memory, part);
         if (world.shape.publishes) checkValuesPublished(memory, part, rowsBefore);
         this.checkProgress(memory, part);

@@ -1,6 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { dotKey, formatDot, regionOf } from '@atoll/core/clocks/dot.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -159,6 +160,8 @@ export class Client {
     const isNamed = this.swarm.has('publishing') && change.kind !== 'erase' && this.random.chance(0.7);
     const sent: SentCommand = {
       command: {
+        // Unless it is a substitute, each command is the first write of a request of its own.
+        writeNumber: `${mutationId.slice(-22)}:1`,
         ...change,
         mutationId,
         ...(isNamed && { domainEvent: { name: eventName, data: mutationId } }),
@@ -229,8 +232,12 @@ export class Client {
     if (hasDryRun && random.chance(0.2)) await this.dryRun(change);
     const session = this.isCausal || (swarm.has('sessions') && random.chance(0.6)) ? this.session : undefined;
     const mutationId = world.mutationId(this.region);
+    // The earlier attempt may still run, in any region, and may have written any entity.
+    const isSubstitute = swarm.has('substitutes') && random.chance(0.15);
+    const writeNumber = isSubstitute ? this.history.commands.at(-1)?.command.writeNumber : undefined;
     const command: Command = {
       ...change,
+      ...(writeNumber !== undefined && { writeNumber }),
       ...(session !== undefined && { session }),
       ...(this.isCausal && { consistency: 'causal' }),
     };
@@ -284,6 +291,7 @@ export class Client {
     if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
     if (response === undefined || response instanceof OperatingError) {
       this.rejected(`${mutationId} in ${region}`, response, command.session);
+      if (response?.properties['holder']) this.checkHolder(command, response.properties['holder']);
       const path = response?.fields[0]?.path ?? '';
       if (path.endsWith(pathOfLastingDelete)) {
         world.tally('update of a deleted entity rejected');
@@ -307,6 +315,21 @@ export class Client {
     if (response.replayed && world.databases.some((one) => compactedFrom(one).events.has(event))) return true;
     this.received(region, past, { entity, seen: response.seen, session: response.session }, 'wrote');
     return true;
+  }
+
+  /** PROTOCOL §5: only another command with the same number can be the reason of such a rejection. */
+  private checkHolder({ mutationId, writeNumber }: Command, holder: Json): void {
+    this.world.tally('write number taken');
+    const isSent = this.history.commands.some(
+      ({ command: other }) =>
+        other.writeNumber === writeNumber &&
+        other.mutationId !== mutationId &&
+        isDeepStrictEqual(holder, { mutationId: other.mutationId, ...other.entity }),
+    );
+    if (!isSent)
+      this.world.observer.promiseBroken(
+        new BrokenInvariant(`§5: ${JSON.stringify(holder)} does not have the write number of ${mutationId}`),
+      );
   }
 
   private async read(entity: EntityRef): Promise<void> {

@@ -20,6 +20,8 @@ const featureShares = {
   races: 0.5,
   // A client sends its recent commands again in another region.
   outboxes: 0.6,
+  // A retried request makes another write than its first attempt, with the same write number.
+  substitutes: 0.4,
   // Clients send some changes as dry runs.
   dryRuns: 0.4,
   feeds: 0.4,

@@ -10,7 +10,7 @@ import { sameDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityStore } from '../ports/stores/entity-store.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
-import type { RejectedDecision } from './batch-result.js';
+import { undecidedReason, type ShardStore, type UnappliedRow } from '../ports/stores/shard-store.js';
 
 /** The id of the record of a write number. A mutation id has no spaces, so the two never collide. */
 export function recordIdOf(writeNumber: string): string {
@@ -49,13 +49,44 @@ export async function findOrphans(
   return ofNumbers.filter((row) => !records.get(holderIdOf(row))?.some((own) => isSameEvent(own, row)));
 }
 
-/** The outcome of a command whose number has this record. */
-export function rejectTakenNumber(ofNumber: MutationRow): RejectedDecision {
+/** The unapplied events of one entity that are searched. */
+const unappliedRowsMax = 1_000;
+
+/**
+ * Finds the records of numbers whose holder is a strong write that a new leader may still discard.
+ *
+ * @throws LogUnavailable
+ */
+export async function findUndecided(
+  store: ShardStore,
+  ofNumbers: readonly MutationRow[],
+): Promise<readonly MutationRow[]> {
+  const undecided: MutationRow[] = [];
+  for (const row of ofNumbers) {
+    const unapplied = await store.unapplied({ entity: row.entity, limit: unappliedRowsMax });
+    if (isUndecided(unapplied.find(({ dot }) => sameDot(dot, row.dot)))) undecided.push(row);
+  }
+  return undecided;
+}
+
+export function isUndecided(row: UnappliedRow | undefined): boolean {
+  return row?.reason === undecidedReason;
+}
+
+/** The error for a command whose number has this record. */
+export function numberTaken(ofNumber: MutationRow): OperatingError {
   const { type, id } = ofNumber.entity;
   const detail = `an earlier attempt of this request has stored another write in the place of this one, to ${type}/${id}; a retry must make the same writes as the first attempt`;
   const holder = { mutationId: holderIdOf(ofNumber), type, id };
-  return {
-    kind: 'rejected',
-    error: new OperatingError('mutation_reused', detail, { properties: { holder } }),
-  };
+  return new OperatingError('mutation_reused', detail, { properties: { holder } });
+}
+
+/**
+ * The holder of a number is undecided, or the batch deletes its record. `mutation_reused` would say that the
+ * request has taken effect. The holder may be in a shard of another process, so the command polls.
+ */
+export class NumberUnsettled extends OperatingError {
+  constructor() {
+    super('not_caught_up', 'another write of this request is not decided yet, or was just discarded');
+  }
 }
