@@ -12,12 +12,12 @@ export const releasedCommit = readFileSync(
 /**
  * Builds a commit in an empty directory, with its own dependencies.
  *
- * @returns the paths of its region service and its schema
+ * @returns the paths of its region service, its client library and its schema
  */
 export function buildCommit(
   ref: string,
   directory: string,
-): { readonly program: string; readonly schema: string } {
+): { readonly program: string; readonly client: string; readonly schema: string } {
   const run = (file: string, ...args: readonly string[]) =>
     execFileSync(file, args, { cwd: directory, stdio: 'inherit' });
   run('git', '-C', repositoryRoot, 'archive', '--output', join(directory, 'sources.tar'), ref);
@@ -27,5 +27,9 @@ export function buildCommit(
     throw new Error(`${ref} is older than version 0.1, and cannot be upgraded: name a later commit`);
   run('npm', 'ci', '--prefer-offline', '--no-audit', '--no-fund');
   run('npm', 'run', 'build');
-  return { program: join(directory, 'apps/region/dist/bundle/main.js'), schema };
+  return {
+    program: join(directory, 'apps/region/dist/bundle/main.js'),
+    client: join(directory, 'libs/client/dist/index.js'),
+    schema,
+  };
 }

@@ -39,6 +39,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2b/shard-actors.json': 'ccd881cfc715f6c2b9ad30c7946ac7c27189c23bf43d7e25234ca51f76ea9b40',
   'protocol-2c/http-api.json.gz': '4510d69753fca11c12a21cf25217144aa1aed48a38d342b8f31fb1c5baa026b3',
   'protocol-2c/unique-secret.json': 'd1cf587471379990f5f02add9f792b0cd1d19ec93299a13b20ea8f7ecfc12a43',
+  'protocol-2c/event.json': '2a4c3d0d9f22af2f0fcca231c77d8b3f4c51d40b31995153b7543f79bddd5f39',
+  'protocol-2c/messages.json': '1fc209d98687ee4fb93a48cae49a965d41f2becb2795751055fdb7cfc1bcffcf',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

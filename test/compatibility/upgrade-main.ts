@@ -4,6 +4,7 @@
  * the switch.
  */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -28,6 +29,7 @@ import { until } from '../integration/until.js';
 import { buildCommit, releasedCommit } from './earlier-build.js';
 import { like, writeEachField } from './example-data.js';
 import { regions } from './keys.js';
+import { MixedRetries } from './mixed-retries.js';
 import type schema from './schema.js';
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -42,13 +44,18 @@ function loadOf(fields: ReadonlyMap<string, unknown>): Readonly<Record<string, O
   // The multi-value field is written once: a blind write is rejected after two concurrent ones.
   const isWritten = (field: string, turn: number): boolean =>
     fields.has(field) && (field !== 'slot' || turn < ids.length);
+  // Every other write has a number, so the earlier build stores and verifies events with a key that it does
+  // not know.
+  const optionsOf = (turn: number) => ({
+    request: { key: turn % 2 === 0 ? randomUUID() : undefined, user: 'load', content: null },
+  });
   return {
     'eventual writes': (atoll, turn) =>
-      atoll.session().item.change(
+      atoll.session(optionsOf(turn)).item.change(
         idOf(turn),
         writeEachField(`${turn}`, turn + 1).filter(({ field }) => isWritten(field, turn)),
       ),
-    'strong writes': (atoll, turn) => atoll.session().account.change(idOf(turn), [like]),
+    'strong writes': (atoll, turn) => atoll.session(optionsOf(turn)).account.change(idOf(turn), [like]),
     'strong reads': (atoll, turn) => atoll.session().account.read(idOf(turn), { consistency: 'strong' }),
   };
 }
@@ -123,6 +130,8 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
     (await readTopology(admins[0]!)).operations.map(({ operation }) => operation);
   const { name: last, region: lastRegion } = running.processes.at(-1)!;
   const others = running.processes.filter(({ name }) => name !== last);
+  const { us, eu } = urlsAt('readyHttp');
+  const retries = await MixedRetries.load(earlier.client, { us: us!, eu: eu! });
   const plan = {
     perSecond,
     load: loadOf(types.find(({ name }) => name === 'item')!.fields),
@@ -130,9 +139,12 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
       'us-1 migrates the database': replace('us-1', regionProgram),
       'us-2 restarts with the earlier build': replace('us-2', earlier.program),
       'us-2 has the new build too': replace('us-2', regionProgram),
+      'requests are retried with clients and regions of both builds': () => retries.begin(),
       'us-1 is rolled back': replace('us-1', earlier.program),
       'us-2 is rolled back': replace('us-2', earlier.program),
+      'the requests are retried after the rollback': () => retries.retry(),
       ...Object.fromEntries(others.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)])),
+      'a retry with a random id fails before the switch': () => retries.checkSubstitute('us'),
       async [`the switch is rejected because of ${last}`]() {
         assert.deepEqual(await unfinished(), ['upgrade']);
         await assert.rejects(finish, new RegExp(`an earlier version of Atoll still runs in ${lastRegion}`));
@@ -150,6 +162,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
         await assert.rejects(running.replace(last, earlier.program), /needs at least protocol version 2/);
       },
       [`${last} is upgraded`]: replace(last, regionProgram),
+      'the requests are retried after the switch': () => retries.retry(),
     },
     expect: {
       failedRequests: 0,
@@ -179,7 +192,8 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
     say(`acknowledged writes: ${report.total.acknowledgedWrites}`);
     for (const { name, operation = 'all requests', measured } of report.checks)
       say(`${name} of ${operation}: ${measured ?? 'not measured'}`);
-    return [...exits, ...(report.passed ? await findWrongSums(admins, report) : report.failures)];
+    if (!report.passed) return [...exits, ...report.failures];
+    return [...exits, ...(await findWrongSums(admins, report)), ...(await retries.findWrongCounts(admins))];
   } finally {
     printLoggedErrors(running);
     for (const admin of admins) admin.close();

@@ -19,7 +19,7 @@ beforeAll(async () => {
     schema: compiledModule('api/schema.js'),
   });
   const owners = () =>
-    execute(harness.databaseUrl('us'), 'select distinct owner from atoll.shard where owner is not null');
+    execute(harness.databaseUrl('us'), "select distinct owner from atoll.shard_owner where owner <> ''");
   await until(async () => (await owners()).length === 2, { millisMax });
 }, millisMax);
 afterAll(() => harness?.close(), millisMax);

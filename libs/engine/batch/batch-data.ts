@@ -23,7 +23,7 @@ export class BatchData {
   readonly expectedEvents = new Set<Event>();
   /**
    * Mutation ids of commands that were not looked up. They have no record in this shard, but may have one in
-   * another shard. Also the record ids of write numbers, which another shard may take before the commit.
+   * another shard.
    */
   readonly idsAssumedNew = new Set<string>();
   /** The loaded records of write numbers that have no holder any more (`findOrphans`). */

@@ -51,6 +51,7 @@ import { blocksDependents } from '../shard/unapplied-seqs.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { TimeSlices } from '../runtime/time-slices.js';
+import { isAnyNumberTaken } from '../shard/write-numbers.js';
 
 /** The part of `StoredProofs` that signs some of this region's events before they are stored. */
 export interface CommitProofs {
@@ -256,10 +257,22 @@ export class Executor {
     }
   }
 
-  private handleRejection(commits: readonly ShardCommit[], error: unknown, hasDependents: boolean): Failure {
+  private async handleRejection(
+    commits: readonly ShardCommit[],
+    error: unknown,
+    hasDependents: boolean,
+  ): Promise<Failure> {
     // The cause may be a mutation id that was wrongly assumed to be new.
     const checksIds = commits.some(({ mutations }) => mutations.some(({ mustBeNew }) => mustBeNew));
     if (checksIds) return { kind: 'too-optimistic' };
+    // Or another shard has taken a write number since the lookup. The next decision rejects that command, so
+    // the repetitions end.
+    try {
+      const records = commits.flatMap(({ mutations }) => mutations);
+      if (await isAnyNumberTaken(this.context.log.entities, records)) return { kind: 'too-optimistic' };
+    } catch (readError) {
+      return failureOf(readError, hasDependents);
+    }
     const patched = commits.flatMap(({ entities }) => entities.filter(({ patch }) => patch));
     if (patched.length === 0) return failureOf(error, hasDependents);
     // A large row is written as a patch, which fails if the row was deleted or replaced outside Atoll. The

@@ -2,7 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { wrapStores } from '@atoll/test/simulation/harness/wrap-stores.js';
 import { checkOf, type Command } from '../ports/commands.js';
+import { CommitRejected } from '../ports/event-log.js';
+import type { ShardStore } from '../ports/stores/shard-store.js';
 import { recordIdOf } from '../shard/write-numbers.js';
 
 const account = {
@@ -64,10 +67,9 @@ describe.each(['likes', 'account'])('the number of a write to %s', (type) => {
   it.each([[[]], [regions]])(
     'goes to one of four simultaneous writes, with two processes in %j',
     async (regionsWithTwoProcesses) => {
-      const { world, send, numbered, inShard } = await start({
-        regionsWithTwoProcesses,
-        preferredLeader: 'us',
-      });
+      const { world, send, numbered, inShard } = await start({ regionsWithTwoProcesses });
+      for (const shard of [0, 1, 3])
+        await world.run(world.region('us').leaderAdmin.handover(shard, 'us', false));
       const commands = [0, 0, 1, 3].map((shard) => numbered(type, inShard(type, shard)));
       const outcomes = await world.run(Promise.allSettled(commands.map((command) => send('us', command))));
       const holder = commands[outcomes.findIndex(({ status }) => status === 'fulfilled')]!;
@@ -107,6 +109,37 @@ it('a write number has nothing to do with a mutation id of the same text', async
   expect(await write('us', { ...numbered('likes', 'c'), writeNumber: second })).toMatchObject({
     replayed: false,
   });
+});
+
+it('a write that loses its number during the second try of its commit gets the holder too', async () => {
+  /** What happens before the next commits of a write. */
+  const hindrances: (() => Promise<unknown>)[] = [];
+  const hinder = <Store extends object>(store: Store, subject: string): Store => {
+    if (subject !== 'shards') return store;
+    const shards = store as ShardStore;
+    const commit: ShardStore['commit'] = async (commits, isLinked) => {
+      if (commits.some(({ mutations }) => mutations.length > 0)) await hindrances.shift()?.();
+      return shards.commit(commits, isLinked);
+    };
+    return Object.assign(Object.create(store) as Store, { commit });
+  };
+  const { world, send, write, numbered, inShard } = await start({
+    regionsWithTwoProcesses: ['us'],
+    observe: (_, ports) => ({ ...ports, log: wrapStores(ports.log, hinder) }),
+  });
+  const owners = world.databases.get('us')!.shards.map(({ owner }) => owner);
+  const holder = numbered(
+    'likes',
+    inShard(
+      'likes',
+      owners.findIndex((owner) => owner !== owners[0]),
+    ),
+  );
+  hindrances.push(
+    () => Promise.reject(new CommitRejected('another command of the batch has reused a mutation id')),
+    () => send('us', holder),
+  );
+  await expect(write('us', numbered('likes', inShard('likes', 0)))).rejects.toMatchObject(takenBy(holder));
 });
 
 it('both sides of a partition can give out a number, and keep both writes', async () => {

@@ -12,9 +12,11 @@ import type { EntityStore } from '../ports/stores/entity-store.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import { undecidedReason, type ShardStore, type UnappliedRow } from '../ports/stores/shard-store.js';
 
-/** The id of the record of a write number. A mutation id has no spaces, so the two never collide. */
+/** A mutation id has no spaces, so it never collides with the id of the record of a number. */
+const recordPrefix = 'number ';
+
 export function recordIdOf(writeNumber: string): string {
-  return `number ${writeNumber}`;
+  return recordPrefix + writeNumber;
 }
 
 /** @param record the mutation record of the event that has the number */
@@ -47,6 +49,21 @@ export async function findOrphans(
   const { mutations } = await store.readForBatch({ entities: [], mutations: ofNumbers.map(holderIdOf) });
   const records = Map.groupBy(mutations, ({ id }) => id);
   return ofNumbers.filter((row) => !records.get(holderIdOf(row))?.some((own) => isSameEvent(own, row)));
+}
+
+/**
+ * Whether the database has a record of a number that one of these new records takes.
+ *
+ * @throws LogUnavailable
+ */
+export async function isAnyNumberTaken(
+  store: EntityStore,
+  records: readonly MutationRow[],
+): Promise<boolean> {
+  const ofNumbers = records.filter(({ id }) => id.startsWith(recordPrefix));
+  if (ofNumbers.length === 0) return false;
+  const { mutations } = await store.readForBatch({ entities: [], mutations: ofNumbers.map(({ id }) => id) });
+  return mutations.some((row) => ofNumbers.some(({ id, caller }) => id === row.id && caller === row.caller));
 }
 
 /** The unapplied events of one entity that are searched. */
