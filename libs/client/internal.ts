@@ -40,7 +40,13 @@ export {
 } from './session/session-context.js';
 export { userIdOf, type Sender } from './session/session-sender.js';
 export type { SharedFeeds } from './feeds/shared-feeds.js';
-export { callService, callTimeoutMillis, type ServiceResponse } from './session/call-service.js';
+export { isReplayedFailure } from './session/stock/earlier-attempt.js';
+export {
+  callService,
+  callTimeoutMillis,
+  inconclusiveCodes,
+  type ServiceResponse,
+} from './session/call-service.js';
 export { sessionContextOf } from './session/session.js';
 export { checkReturnedTokens, SessionTokens } from './session/session-tokens.js';
 export { isAboutBody } from './session/batch.js';

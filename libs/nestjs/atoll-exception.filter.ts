@@ -137,7 +137,7 @@ function detailOf(error: AtollError): string {
   return error instanceof RequestRejected ? error.problem.detail : error.message;
 }
 
-function statusOf({ code }: AtollError): Pick<ErrorEntry, 'httpStatus' | 'grpcStatus'> {
+export function statusOf({ code }: AtollError): Pick<ErrorEntry, 'httpStatus' | 'grpcStatus'> {
   if (ownFaults.has(code)) return badGateway;
   return code in errorCatalogue ? errorCatalogue[code as keyof typeof errorCatalogue] : conflict;
 }

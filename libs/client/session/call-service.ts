@@ -45,7 +45,7 @@ export const callTimeoutMillis = 30_000;
  * These errors share their statuses with ordinary rejections, but can follow an attempt that has taken
  * effect.
  */
-const inconclusiveCodes: ReadonlySet<unknown> = new Set([
+export const inconclusiveCodes: ReadonlySet<unknown> = new Set([
   'mutation_reused',
   'mutation_expired',
   'result_erased',

@@ -131,8 +131,13 @@ export class WriteNumbers {
     if (!this.sender.tryToIdentify()) return;
     const unreached = [this.free.at(-1) ?? this.count + 1, ...(this.hasReachedMark ? [] : [mark])];
     const found = await Promise.all(unreached.map((value) => this.isStored(this.format([value]) ?? '')));
-    if (found.includes(true))
+    // A parallel branch of this attempt can have stored one of them during the lookup.
+    if (unreached.some((value, index) => found[index] && !this.hasTaken(value)))
       throw takenEffect('left out one of its writes, and rejected the request', cause);
+  }
+
+  private hasTaken(value: number): boolean {
+    return value === mark ? this.isMarkTaken : value <= this.count && !this.free.includes(value);
   }
 
   private async isStored(id: string): Promise<boolean> {

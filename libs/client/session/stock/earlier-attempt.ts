@@ -88,9 +88,18 @@ export function isNoteOfFailure(note: string | null): boolean {
   return note?.startsWith(notePrefix) === true;
 }
 
+const replayedFailures = new WeakSet<object>();
+
+/** True for a result of `failureIn`. */
+export function isReplayedFailure(error: unknown): boolean {
+  return replayedFailures.has(error as object);
+}
+
 /** The failure that the first attempt had thrown, from the note of the write that gave its units back. */
 export function failureIn(note: string | null): AtollError {
   const [, code = 'earlier_attempt_failed', message = 'an earlier attempt failed'] =
     /^([a-z_]+): (.*)$/s.exec(note?.slice(notePrefix.length) ?? '') ?? [];
-  return new AtollError(code as AtollError['code'], message, { retryable: false });
+  const failure = new AtollError(code as AtollError['code'], message, { retryable: false });
+  replayedFailures.add(failure);
+  return failure;
 }
