@@ -447,7 +447,9 @@ it('a client that has only eu is not told that a write was not executed, if its 
   const session = deployment.client(['eu']).session();
   cuts['from us to eu'](world);
   const write = edit(session).catch((error: unknown) => error);
-  const batch = session.batch([{ type: 'user', id: 'u:2', update: { edits: { increment: 1 } } }]);
+  const batch = session.batch([{ type: 'user', id: 'u:2', update: { edits: { increment: 1 } } }], {
+    settled: true,
+  });
   const [error, outcomes] = await world.run(Promise.all([write, batch]));
   const { user } = deployment.client(['ap']).session();
   const stored = await world.run(user.readMany(['u:1', 'u:2'], { consistency: 'strong' }));

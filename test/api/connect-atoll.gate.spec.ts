@@ -67,7 +67,7 @@ describe('a session', () => {
     servers.cut();
     const [outcome] =
       call === 'a batch'
-        ? await inUs.batch([{ type: 'cart', id, update }], options)
+        ? await inUs.batch([{ type: 'cart', id, update }], { ...options, settled: true })
         : [await inUs.cart.update(id, update, options).catch((error: unknown) => ({ error }))];
     expect(outcome).toMatchObject({ error: { code: 'acks_incomplete' } });
     expect(inUs.token?.split(',')).toHaveLength(1);

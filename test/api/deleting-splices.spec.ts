@@ -51,7 +51,7 @@ describe('a splice that deletes', { timeout: 60_000 }, () => {
     const change = { type: 'contract', id, update } as const;
     await expect(contract.update(id, update, { ifExists: true })).rejects.toMatchObject(required);
     await expect(session.transact([change])).rejects.toMatchObject(required);
-    expect(await session.batch([change])).toMatchObject([{ ok: false, error: required }]);
+    expect(await session.batch([change], { settled: true })).toMatchObject([{ ok: false, error: required }]);
 
     const written = await contract.update(id, update, { ifUnchanged: created });
     await session.transact([{ ...change, basedOn: written }]);

@@ -36,10 +36,13 @@ it('the client rejects only that change of a batch, and sends dates and instance
     readonly until = undefined;
   }
   const session = client('us').session();
-  const outcomes = await session.batch([
-    { type: 'item', id: 'wrong', change: set(NaN) },
-    { type: 'item', id: 'right', change: set(new Price()) },
-  ]);
+  const outcomes = await session.batch(
+    [
+      { type: 'item', id: 'wrong', change: set(NaN) },
+      { type: 'item', id: 'right', change: set(new Price()) },
+    ],
+    { settled: true },
+  );
   expect(outcomes).toMatchObject([{ error: { code: 'invalid_value' } }, { ok: true }]);
   expect((await session.item.read('right')).value).toEqual({ price: { since: '1970-01-01T00:00:00.000Z' } });
 });

@@ -74,7 +74,7 @@ describe('a deleted entity of a delete-wins type', () => {
   it('rejects the update in a batch, and the whole transaction that has it', async () => {
     const { session } = await deleted('user', 'p:gone');
     const gone = { type: 'user', id: 'p:gone', update: login } as const;
-    expect(await session.batch([gone])).toMatchObject([{ ok: false, error: wasDeleted }]);
+    expect(await session.batch([gone], { settled: true })).toMatchObject([{ ok: false, error: wasDeleted }]);
     await expect(session.transact([{ ...gone, id: 'p:other' }, gone])).rejects.toMatchObject(wasDeleted);
     expect((await session.user.read('p:other', { consistency: 'strong' })).value).toBeNull();
   });

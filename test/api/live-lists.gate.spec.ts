@@ -396,7 +396,9 @@ describe('a live list', { timeout: 120_000 }, () => {
       const writers = regions.map(writerIn);
       while (stored < total) {
         // A write of siblings without `basedOn`, and a delete of a missing card, are rejected.
-        const batches = writers.map((one) => one.batch(Array.from({ length: 50 }, drawChange)));
+        const batches = writers.map((one) =>
+          one.batch(Array.from({ length: 50 }, drawChange), { settled: true }),
+        );
         const outcomes = await Promise.all(batches);
         stored += outcomes.flat().filter(({ ok }) => ok).length;
       }

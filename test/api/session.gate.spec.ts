@@ -140,14 +140,17 @@ describe('a batch', () => {
   it('has one outcome per change, and its session reads them in another region', async () => {
     const [a, b, c] = [newId(), newId(), newId()];
     const session = client('eu').session();
-    const outcomes = await session.batch([
-      { type: 'cart', id: a, create: { views: 1 }, note: 'imported' },
-      { type: 'cart', id: a, create: { views: 1 } },
-      { type: 'cart', id: b, change: coupon('much too long') },
-      { type: 'cart', id: b, change: view, ifExists: true },
-      { type: 'cart', id: c, change: [view, view] },
-      { type: 'cart', id: c, delete: true },
-    ]);
+    const outcomes = await session.batch(
+      [
+        { type: 'cart', id: a, create: { views: 1 }, note: 'imported' },
+        { type: 'cart', id: a, create: { views: 1 } },
+        { type: 'cart', id: b, change: coupon('much too long') },
+        { type: 'cart', id: b, change: view, ifExists: true },
+        { type: 'cart', id: c, change: [view, view] },
+        { type: 'cart', id: c, delete: true },
+      ],
+      { settled: true },
+    );
     const rejected = 'precondition_failed';
     expect(codesOf(outcomes)).toEqual(['ok', rejected, 'invalid_value', rejected, 'ok', 'ok']);
     expect(outcomes[0]).toMatchObject({ written: { type: 'cart', id: a, changed: true, region: 'eu' } });
@@ -164,7 +167,10 @@ describe('a batch', () => {
   it('makes the other changes if one is malformed', async () => {
     const outcomes = await client('eu')
       .session()
-      .batch([newId(), '..', newId()].map((id) => ({ type: 'cart', id, change: view })));
+      .batch(
+        [newId(), '..', newId()].map((id) => ({ type: 'cart', id, change: view })),
+        { settled: true },
+      );
     expect(codesOf(outcomes)).toEqual(['ok', 'invalid_request', 'ok']);
   });
 
@@ -252,7 +258,8 @@ describe('a batch', () => {
     const atoll = client('eu');
     let isOverloaded = true;
     const requests = overload(atoll, () => isOverloaded);
-    const write = () => atoll.session().batch([{ type: 'cart', id: newId(), change: view }]);
+    const write = () =>
+      atoll.session().batch([{ type: 'cart', id: newId(), change: view }], { settled: true });
     await Promise.all(Array.from({ length: 500 }, write));
     expect(requests.length).toBeLessThanOrEqual(500 + 128);
     isOverloaded = false;
@@ -269,7 +276,10 @@ describe('a batch', () => {
     const requests = overload(atoll, (id) => id === a);
     servers.cut();
     const session = atoll.session();
-    const outcomes = await session.batch([a, b, a].map((id) => ({ type: 'cart', id, change: view })));
+    const outcomes = await session.batch(
+      [a, b, a].map((id) => ({ type: 'cart', id, change: view })),
+      { settled: true },
+    );
     expect(codesOf(outcomes)).toEqual(['overloaded', 'ok', 'unavailable']);
     expect(requests).toEqual([[a, b]]);
     const read = client('us').session({ token: session.token }).cart.read(b, strictly);
@@ -282,9 +292,10 @@ describe('a batch', () => {
     servers.cut();
     await client('us').session().cart.create(a, { views: 1 });
     loseResponse(atoll, 'eu', 'batch');
-    const outcomes = await atoll
-      .session()
-      .batch([a, b].map((id) => ({ type: 'cart', id, create: { views: 1 } })));
+    const outcomes = await atoll.session().batch(
+      [a, b].map((id) => ({ type: 'cart', id, create: { views: 1 } })),
+      { settled: true },
+    );
     expect(outcomes).toMatchObject([{ error: { code: 'unavailable', retryable: true } }, { ok: true }]);
   });
 
@@ -305,7 +316,7 @@ describe('a batch', () => {
     await session.batch([spend(tea, 5)]);
     const outcomes = await client('eu')
       .session()
-      .batch([spend(tea, 5), spend(cup, 5), spend(newId(), 1)], { maxWaitMillis: 1_500 });
+      .batch([spend(tea, 5), spend(cup, 5), spend(newId(), 1)], { maxWaitMillis: 1_500, settled: true });
     expect(outcomes).toMatchObject([
       { written: { region: 'us' } },
       { written: { region: 'eu' } },

@@ -137,7 +137,7 @@ describe('the span of a call', () => {
     await expect(
       inUs().take('secret', [], { work: () => Promise.reject(new Error('secret')), isRejection: () => true }),
     ).rejects.toThrow('secret');
-    await inUs().batch([{ type: 'item', id: 'missing', update: liked, ifExists: true }]);
+    await inUs().batch([{ type: 'item', id: 'missing', update: liked, ifExists: true }], { settled: true });
     expect(
       spans().map(({ attributes, status, events }) => [attributes['error.type'], status, events]),
     ).toEqual([

@@ -206,7 +206,7 @@ describe('an object as a write', () => {
       const change = { type: 'article', id: 'a:none', update: { title: undefined } } as const;
       const error = { code: 'invalid_request', message: expect.stringContaining('has no field to write') };
       await expect(session.article.update(change.id, change.update)).rejects.toMatchObject(error);
-      expect(await session.batch([change])).toMatchObject([{ error }]);
+      expect(await session.batch([change], { settled: true })).toMatchObject([{ error }]);
       const other = { type: 'article', id: 'a:other', create: { title: 'Plan', language: 'en' } } as const;
       await expect(session.transact([other, change])).rejects.toMatchObject(error);
       await expect(session.article.update(change.id, {}, { ifExists: true })).rejects.toMatchObject({
@@ -401,7 +401,9 @@ describe('a repeated handler that goes on after precondition_failed', () => {
     [
       'a batch',
       async (session, id, basedOn) => {
-        const outcome = (await session.batch([{ type: 'article', id, update, basedOn }]))[0]!;
+        const outcome = (
+          await session.batch([{ type: 'article', id, update, basedOn }], { settled: true })
+        )[0]!;
         if (!outcome.ok) throw outcome.error;
         return outcome.written;
       },
@@ -483,7 +485,9 @@ describe('a session whose last write is in a partitioned region', () => {
     for (const [field, value] of Object.entries(before))
       for (const basis of [{ basedOn: read }, { ifUnchanged: read }])
         await expect(session.card.update(id, { [field]: value }, basis)).rejects.toMatchObject(behind);
-    const outcomes = await session.batch([{ type: 'card', id, update: before, basedOn: read }]);
+    const outcomes = await session.batch([{ type: 'card', id, update: before, basedOn: read }], {
+      settled: true,
+    });
     expect(outcomes).toMatchObject([{ ok: false, error: behind }]);
     await session.card.update(id, { title: 'Plan', rank: 1, votes: { increment: 1 } }, { basedOn: read });
     servers.heal();

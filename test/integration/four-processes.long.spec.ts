@@ -165,6 +165,7 @@ it('no request fails and no write counts twice while a process is killed and ano
       if (worker === 0) {
         const outcomes = await session.batch(
           counted.map((one) => ({ type: 'basket', id: one, change: visit })),
+          { settled: true },
         );
         failures.push(...outcomes.filter(({ ok }) => !ok));
         visits += counted.length;
