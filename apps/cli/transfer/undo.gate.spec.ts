@@ -619,7 +619,7 @@ it('leaves unique fields and their claims alone', { timeout: 60_000 }, async () 
   await usersOf('script').update('u:1', { title: 'renamed', votes: { increment: 1 } });
   await usersOf('script').delete('u:2');
   await converged();
-  const selection = '--since 1h --caller script --apply';
+  const selection = '--since 2020-01-01T00:00Z --caller script --apply';
   expect(await undo(`user ${selection}`)).toMatchObject({
     'u:1': { result: 'reverted', left: [{ field: 'title', reason: expect.stringContaining('is unique') }] },
     'u:2': { result: 'skipped', reason: expect.stringContaining('required and unique') },
