@@ -471,3 +471,15 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
     expect(await call('Fail')).toMatchObject({ token: lastToken, trailers });
   });
 });
+
+it('says what a resolver needs if the context of GraphQL has another req', async () => {
+  const imports = [
+    GraphQLModule.forRoot({ driver: ApolloDriver, typeDefs, context: () => ({ req: {} }) }),
+    AtollModule.forRoot({ ...options, user: () => 'ada' }),
+  ];
+  const served = await serve('express', { imports, providers: [Items] });
+  onTestFinished(() => served.app.close());
+  const { body } = await sendRequest(served.base, { url: '/graphql', body: '{"query":"mutation { like }"}' });
+  expect(body.errors).toMatchObject([{ message: expect.stringContaining('the HTTP request as req') }]);
+  expect(await writersOf(id)).toEqual([]);
+});
