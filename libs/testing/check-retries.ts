@@ -249,13 +249,17 @@ function parseBody(text: string): Json {
 }
 
 function compare(samples: readonly Outcome[], actual: Outcome): readonly string[] {
-  return (['error', 'result', 'entities', 'events'] as const).flatMap((part) =>
+  // No sample has an error. Its message is shown whole, because it ends with the remedy.
+  const errors =
+    actual.error === undefined ? [] : [`error: expected nothing, got ${JSON.stringify(actual.error)}`];
+  const differences = (['result', 'entities', 'events'] as const).flatMap((part) =>
     findDifferences(
       part,
       samples.map((sample) => sample[part]),
       actual[part],
     ),
   );
+  return [...errors, ...differences];
 }
 
 function nameOf({ changes }: WatchedWrite): string {

@@ -194,10 +194,18 @@ describe('checkRetries', () => {
 
   it.each<[string, Work, string]>([
     [
-      'a second entity with a random id',
+      'a random id, and shows the remedies of `mutation_reused`',
       async ({ meeting, wallet }) => {
         await wallet.update('ada', credit);
         await meeting.create(randomUUID(), { owner: 'ada' });
+      },
+      'take ids from session.newId(), decide in a transaction function, or give a purpose',
+    ],
+    [
+      'a second entity with a random id, which its purpose hides from the regions',
+      async ({ meeting, wallet }) => {
+        await wallet.update('ada', credit);
+        await meeting.create(randomUUID(), { owner: 'ada' }, { purpose: 'plan' });
       },
       'entities.meeting: expected 1 items, got 2',
     ],
