@@ -120,6 +120,7 @@ const client: Reference = {
           ...['Conditions', 'WaitOptions', 'Note', 'Restoring', 'Annotated', 'Returning', 'Written'],
           'EntityChange',
         ],
+        'libs/client/session/batch.ts': ['BatchOptions'],
         'libs/client/session/entities.ts': ['RestoreOptions'],
         'libs/client/session/operations-of.ts': ['serverTime'],
         'libs/client/session/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
@@ -142,6 +143,7 @@ const client: Reference = {
           ...['AtollError', 'ClientErrorCode', 'RequestRejected', 'NoResponse', 'OutcomeUnknown'],
           ...['incompleteWrite', 'isBadGateway'],
         ],
+        'libs/client/session/batch.ts': ['BatchFailed'],
       },
     },
     {

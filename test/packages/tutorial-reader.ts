@@ -36,7 +36,7 @@ function applyDiff(text: string, diff: string): string {
 /**
  * Follows the code blocks of a tutorial. It saves or edits the file that a block names, and runs a block of
  * `sh`. A block of `text` is what the command before it prints. After `npm run dev`, which keeps running, it
- * waits for these lines in any order.
+ * waits for these lines in any order. A command must succeed, unless it prints `RetryCheckFailed`.
  */
 export class TutorialReader {
   private readonly blocks: CodeBlock[];
@@ -100,7 +100,7 @@ export class TutorialReader {
     const printed = this.blocks[0]?.language === 'text' ? this.blocks.shift()!.code : '';
     if (code.includes('npm run dev')) return this.start(code, printed);
     const { output, exitCode } = this.open(code);
-    expect(await exitCode, `${code}${output()}`).toBe(0);
+    expect(await exitCode, `${code}${output()}`).toBe(printed.includes('RetryCheckFailed') ? 1 : 0);
     expect.soft(output(), code).toMatch(patternOf(printed));
   }
 

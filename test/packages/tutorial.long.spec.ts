@@ -40,7 +40,7 @@ async function openWindow(browser: Browser, url: string): Promise<Page> {
   return page;
 }
 
-/** What step 7 tells the reader to do, and to see. */
+/** What step 8 tells the reader to do, and to see. */
 async function voteDuringPartition(reader: TutorialReader, browser: Browser): Promise<void> {
   const us = await openWindow(browser, 'http://127.0.0.1:3001');
   const eu = await openWindow(browser, 'http://127.0.0.1:3002');
