@@ -1,6 +1,8 @@
 import { createHook } from 'node:async_hooks';
 import { describe, expect, it, vi } from 'vitest';
+import type { OperatingError } from '@atoll/core/errors.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 
 const wait = { maxWaitMillis: 2_000 };
 
@@ -161,4 +163,28 @@ it('a retried batch of commands reads their outcomes with two statements per sha
   statements = 0;
   expect(await submitAll()).toEqual(first);
   expect(statements).toBeLessThanOrEqual(4);
+});
+
+it('lets a strong write continue in a shard that is behind its session, but no eventual write', async () => {
+  const note = { ...strongType('note'), consistency: 'eventual' } as const;
+  const types = new Map([note, strongType('payment')].map((type) => [type.name, type]));
+  const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], types, shards: 1 });
+  const write = (region: string, type: string, session?: string) => {
+    const command = { entity: { type, id: 'a' }, kind: 'delete', operations: [] } as const;
+    const { commands } = world.region(region);
+    return world.run(commands.handle({ ...command, ...(session && { session }) }, { maxWaitMillis: 10_000 }));
+  };
+  const errorOf = (sent: Promise<unknown>) =>
+    sent.catch((error: unknown) => error) as Promise<OperatingError>;
+  world.links.isolate('eu', ['us', 'ap']);
+  const { session } = await write('eu', 'note');
+
+  const eventual = await errorOf(write('us', 'note', session));
+  expect([eventual.code, eventual.properties]).toEqual(['not_caught_up', {}]);
+  const strong = await errorOf(write('us', 'payment', session));
+  expect(strong).toMatchObject({
+    code: 'not_caught_up',
+    properties: { caughtUpSession: expect.any(String) },
+  });
+  await write('us', 'payment', strong.properties['caughtUpSession'] as string);
 });
