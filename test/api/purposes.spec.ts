@@ -116,8 +116,9 @@ describe('the purpose of a write', { timeout: 60_000 }, () => {
     const [id, key] = [newId(), newMutationId('us')];
     for (const days of [['mon'], ['tue', 'mon']]) {
       const { wallet } = sessionOf(key);
-      for (const day of days)
-        await wallet.update(id, { weeks: { at: { 1: { at: { [day]: { increment: 1 } } } } } });
+      await Promise.all(
+        days.map((day) => wallet.update(id, { weeks: { at: { 1: { at: { [day]: { increment: 1 } } } } } })),
+      );
     }
     expect((await outsideRequest().wallet.read(id)).value?.weeks).toEqual({ 1: { mon: 1, tue: 1 } });
     expect(warnings).toEqual([]);

@@ -426,54 +426,47 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
     expect(await centsOf(a)).toBeUndefined();
   });
 
-  it('gives a warning if it is a strong read through the session, which the commit does not check', async () => {
-    const { key, a, attempt } = newHotel();
-    const [session, warn] = [attempt(), spyOnWarnings()];
-    await session.account.read(a, level);
-    await session.transact(key, 'book', async (tx) => {
-      await Promise.all([tx.account.read(a), session.cart.read(a)]);
-      expect(warn).not.toHaveBeenCalled();
-      await session.account.read(a, level);
-      await session.account.readMany([a], level);
+  it.each<[string, (session: Session<Hotel>, id: string) => Promise<unknown>]>([
+    ['a strong read', ({ account }, id) => account.read(id, level)],
+    ['a read', ({ room }, id) => room.read(id)],
+    ['an eventual readMany', ({ room }, id) => room.readMany([id], { consistency: 'eventual' })],
+    ['a list', ({ room }) => room.list()],
+    ['a loop over a list', ({ room }) => room.listAll().next()],
+    ['a query', ({ room }) => room.query('byGuest', { where: { guest: 'ada' } })],
+    ['a history', ({ room }, id) => room.history(id)],
+  ])('fails after %s of a strong type through the session, even if it catches that', async (_, read) => {
+    const { key, a, attempt, centsOf } = newHotel();
+    const session = attempt();
+    await read(session, a);
+    const booking = session.transact(key, 'book', async (tx) => {
+      await read(session, a).catch(() => undefined);
+      tx.account.create(a, { cents: 1 });
     });
-    expect(warn.mock.calls.map(([message]) => String(message).includes('through tx'))).toEqual([true, true]);
+    await expect(booking).rejects.toMatchObject(invalid);
+    await expect(booking).rejects.toThrow(/through tx, or before the function if the value may be stale/);
+    expect(await centsOf(a)).toBeUndefined();
   });
 
-  it('gives a warning if it reads a strong type through the session at a weaker level', async () => {
-    const { key, a, atoll } = newHotel();
-    const [session, warn] = [atoll.session(), spyOnWarnings()];
+  it('reads an eventual type through the session, and a strong type beside the function', async () => {
+    const { key, a, atoll, centsOf } = newHotel();
+    const session = atoll.session();
     const types = vi.spyOn(regionOf(atoll, 'us'), 'types');
-    await session.room.read(a);
-    expect(types).not.toHaveBeenCalled();
-    for (const purpose of ['first', 'second'])
-      await session.transact(key, purpose, async (tx) => {
-        await Promise.all([session.cart.read(a), session.cart.read(a)]);
-        await session.room.read(a);
-        await session.room.readMany([a], { consistency: 'eventual' });
-        await session.room.list();
-        await session.room.query('byGuest', { where: { guest: 'ada' } });
-        tx.account.update(a, { cents: { increment: 1 } });
-      });
-    const warning = [expect.stringContaining('strong type room'), warningAtThisFile('ATOLL_UNCHECKED_READ')];
-    expect(warn.mock.calls).toEqual([warning, warning, warning, warning]);
+    const [begun, beside] = [Promise.withResolvers<void>(), Promise.withResolvers<unknown>()];
+    const booking = session.transact(key, 'book', async (tx) => {
+      begun.resolve();
+      await Promise.all([tx.account.read(a), session.cart.read(a), session.cart.list(), beside.promise]);
+      tx.account.create(a, { cents: 1 });
+    });
+    await begun.promise;
+    beside.resolve(session.room.read(a));
+    await booking;
+    expect(await centsOf(a)).toBe(1);
     expect(types).toHaveBeenCalledOnce();
   });
 
-  it('commits after a read through the session if the region does not describe its types', async () => {
-    const { key, a, atoll, centsOf } = newHotel();
-    const session = atoll.session();
-    regionOf(atoll, 'us').types = () =>
-      Promise.reject(new AtollError('invalid_request', 'no', { retryable: false }));
-    await session.transact(key, 'book', async (tx) => {
-      await session.cart.read(a);
-      tx.account.create(a, { cents: 1 });
-    });
-    expect(await centsOf(a)).toBe(1);
-  });
-
-  it('gives one warning if a branch writes through the session after each run has ended', async () => {
+  it('fails the write of a branch that each run has left behind', async () => {
     const { key, a, atoll, other } = newHotel();
-    const [session, warn] = [atoll.session(), spyOnWarnings()];
+    const session = atoll.session();
     const committed = Promise.withResolvers<void>();
     const branches: Promise<unknown>[] = [];
     const countView = async () => {
@@ -485,24 +478,20 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
       if (branches.push(countView()) === 1) await other.account.create(a, { cents: 1 });
     });
     await session.cart.update(a, { views: { increment: 10 } });
-    expect(warn).not.toHaveBeenCalled();
     committed.resolve();
-    await Promise.all(branches);
-    expect((await session.cart.read(a)).value?.views).toBe(12);
-    expect(warn.mock.calls).toEqual([[expect.any(String), warningAtThisFile('ATOLL_LATE_WRITE')]]);
+    expect(await Promise.allSettled(branches)).toMatchObject([{ reason: invalid }, { reason: invalid }]);
+    expect((await session.cart.read(a)).value?.views).toBe(10);
   });
 
-  it('gives no warning if another session writes in the async context of a run that has ended', async () => {
+  it('lets another session write in the async context of a run that has ended', async () => {
     const { a, atoll, transact } = newHotel();
-    const warn = spyOnWarnings();
     const committed = Promise.withResolvers<void>();
     let writing: Promise<unknown> | undefined;
     await transact(() => {
       writing = committed.promise.then(() => atoll.session().cart.create(a, { views: 1 }));
     });
     committed.resolve();
-    await writing;
-    expect(warn).not.toHaveBeenCalled();
+    expect(await writing).toMatchObject({ changed: true });
   });
 
   it('rejects invalid arguments before the function runs, and tx after it has returned', async () => {

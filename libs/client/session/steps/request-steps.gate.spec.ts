@@ -1,75 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it, vi } from 'vitest';
-import { z } from 'zod';
-import {
-  AtollError,
-  newMutationId,
-  NoResponse,
-  OutcomeUnknown,
-  serverTime,
-  type Session,
-} from '@atoll/client';
-import {
-  addWinsMap,
-  addWinsSet,
-  boundedCounter,
-  counter,
-  defineAtoll,
-  entity,
-  lastWriterWins,
-} from '@atoll/schema';
-import signUps, { unique } from '@atoll/test/api/sign-up-schema.js';
-import { useTwoRegions } from '@atoll/test/api/two-regions.js';
+import { AtollError, newMutationId, NoResponse, OutcomeUnknown, serverTime } from '@atoll/client';
+import { steady, useRetriedRequests, type Loss, type Shop } from '@atoll/test/api/retried-requests.js';
+import { unique } from '@atoll/test/api/sign-up-schema.js';
 
-const schema = defineAtoll({
-  entities: {
-    ...signUps.entities,
-    item: entity({
-      fields: {
-        sold: counter(),
-        label: lastWriterWins(),
-        units: boundedCounter({ min: 0 }),
-        tags: addWinsSet(z.string()),
-        hours: addWinsMap(counter()),
-      },
-      events: { Sold: z.object({ to: z.string() }) },
-    }),
-  },
-});
-type Shop = Session<typeof schema>;
-const { servers, client, regionOf, everywhere } = useTwoRegions(schema);
-const steady = { connectMillis: 60_000 };
-const other = () => client('us', steady).session();
-
-/** The fate of a write request: the network loses the request, or its response, or nothing. */
-type Loss = 'request' | 'response' | 'none';
-
-/** Each call of `attempt` is an attempt of one request, in which the client itself retries nothing. */
-async function newRequest() {
-  const [id, key] = [`u:${randomUUID()}`, newMutationId('us')];
-  await other().item.create(id, { units: { increment: 100 } });
-  const attempt = (...losses: Loss[]): Shop => {
-    const atoll = client('us', { ...steady, timeoutMillis: -1 });
-    const us = regionOf(atoll, 'us');
-    for (const method of ['change', 'batch', 'transact'] as const) {
-      const send = us[method] as (...call: unknown[]) => Promise<never>;
-      us[method] = async (...call: unknown[]) => {
-        const loss = losses.shift() ?? 'none';
-        if (loss === 'none') return send(...call);
-        if (loss === 'response') await send(...call);
-        // With the code `unavailable`, the next call would go to eu.
-        throw Object.assign(new NoResponse('lost', true), { code: 'deadline_exceeded' });
-      };
-    }
-    return atoll.session({ user: 'ada', request: { key, user: 'ada', content: null } });
-  };
-  const sell = ({ item }: Shop, increment = 1) => item.update(id, { sold: { increment } });
-  const state = async () => {
-    const { sold, units } = (await other().item.read(id)).value!;
-    return { sold, taken: 100 - units.value };
-  };
-  return { id, attempt, sell, state, unit: { type: 'item', id, field: 'units', by: 1 } as const };
-}
+const { servers, client, regionOf, everywhere, other, newRequest } = useRetriedRequests();
 
 async function untilDone<T>(call: () => Promise<T>): Promise<T> {
   for (let count = 1; ; count += 1)
@@ -179,7 +114,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
         await expect(session.batch([...left, { type: 'item', id } as never])).rejects.toThrow(
           'expected either',
         );
-        const outcomes = await session.batch(left);
+        const outcomes = await session.batch(left, { settled: true });
         left = left.filter((_, index) => !outcomes[index]?.ok);
       }
       expect({ left, ...(await state()) }).toMatchObject({ left: [], sold: 13 });
@@ -259,13 +194,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
       (session, id, name) => session.transact('u', name, (tx) => tx.user.update(id, { name })),
     ],
     ['unique', (session, id, name) => session.unique(unique).update(id, { name, handle: id + name })],
-    [
-      'batch',
-      async (session, id, name) => {
-        const [outcome] = await session.batch([{ type: 'user', id, update: { name } }]);
-        if (!outcome?.ok) throw outcome?.error;
-      },
-    ],
+    ['batch', (session, id, name) => session.batch([{ type: 'user', id, update: { name } }])],
   ])('with %s', (_, rename) => {
     async function newUser() {
       const { id, attempt } = await newRequest();
@@ -305,13 +234,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     [string, (session: Shop, change: { id: string; update?: typeof sale; delete?: true }) => Promise<unknown>]
   >([
     ['single writes', ({ item }, { id, update }) => (update ? item.update(id, update) : item.delete(id))],
-    [
-      'a batch',
-      async (session, change) => {
-        const [outcome] = await session.batch([{ type: 'item', ...change } as never]);
-        if (!outcome?.ok) throw outcome?.error;
-      },
-    ],
+    ['a batch', (session, change) => session.batch([{ type: 'item', ...change } as never])],
   ])('before an update, and a delete in finally, as %s', (_, write) => {
     const handle = async (session: Shop, id: string) => {
       try {
@@ -323,16 +246,16 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
       }
     };
 
-    it('fails the delete of each retry, because the entity exists again', async () => {
+    it('fails each retry before it creates the entity again', async () => {
       const { id, attempt } = await newRequest();
       await fails(handle(attempt('request'), id));
       for (const retry of [attempt(), attempt()])
         await expect(handle(retry, id)).rejects.toMatchObject({
           code: 'mutation_reused',
           retryable: false,
-          message: expect.stringContaining('still exists'),
+          message: expect.stringContaining('has taken effect'),
         });
-      expect((await other().item.read(id)).value?.sold).toBe(1);
+      expect((await other().item.read(id)).value).toBeNull();
     });
 
     it('accepts the delete of a retry if the first attempt has stored the update', async () => {
@@ -343,7 +266,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     });
   });
 
-  it('fails a delete that is stored before the update of a retry, in transactions', async () => {
+  it('fails the update of a retry that would follow a stored delete, in transactions', async () => {
     const { id, attempt } = await newRequest();
     const handle = (session: Shop) =>
       session.item
@@ -352,16 +275,16 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
         .finally(() => session.transact([{ type: 'user', id, delete: true }]));
     await other().user.create(id, { email: id });
     await fails(handle(attempt('request')));
-    await expect(handle(attempt())).rejects.toThrow('still exists');
+    await expect(handle(attempt())).rejects.toThrow('has taken effect');
   });
 
-  it('accepts an early delete if the update of the retry does not create the entity', async () => {
+  it('accepts an early delete that has a purpose', async () => {
     const { id, attempt } = await newRequest();
     const handle = ({ item }: Shop) =>
       item
         .update(`${id}b`, sale)
         .then(() => item.update(id, { tags: { remove: ['a'] } }))
-        .finally(() => item.delete(id));
+        .finally(() => item.delete(id, { purpose: 'clean up' }));
     await fails(handle(attempt('request')));
     await handle(attempt());
     expect((await other().item.read(id)).value).toBeNull();
@@ -384,6 +307,7 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
     await fails(session.item.update(id, { label: 'busy' }));
     const outcomes = await session.batch(
       ['idle', 'busy'].map((label) => ({ type: 'item' as const, id, update: { label } })),
+      { settled: true },
     );
     expect(outcomes).toMatchObject([{ error: mustWait }, { ok: true }]);
     expect((await session.item.read(id)).value?.label).toBe('busy');
