@@ -198,10 +198,6 @@ function spyOnWarnings() {
   return warn;
 }
 
-function warningAtThisFile(code: string): unknown {
-  return expect.objectContaining({ code, detail: expect.stringContaining('transaction-functions.spec.ts') });
-}
-
 describe('the commit of a transaction function', { timeout: 60_000 }, () => {
   it.each([
     [

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it, vi } from 'vitest';
-import { AtollError, newMutationId, NoResponse, OutcomeUnknown, serverTime } from '@atoll/client';
+import { AtollError, newMutationId, OutcomeUnknown, serverTime } from '@atoll/client';
 import { steady, useRetriedRequests, type Loss, type Shop } from '@atoll/test/api/retried-requests.js';
 import { unique } from '@atoll/test/api/sign-up-schema.js';
 

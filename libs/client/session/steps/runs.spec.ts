@@ -70,7 +70,8 @@ describe.each(arounds)('a lock and %s', { timeout: 60_000 }, (_, around) => {
       const session = attempt();
       return lock.acquire(() => both(session));
     });
-    await Promise.all([first, (await newRequest()).attempt().retry('other', lock.release)]);
+    const second = await newRequest();
+    await Promise.all([first, second.attempt().retry('other', lock.release)]);
     await both(attempt());
     expect((await state()).sold).toBe(11);
   });
