@@ -157,7 +157,7 @@ it('both sides of a partition can give out a number, and keep both writes', asyn
   }
 });
 
-it('a transaction has one number, and a run that writes nothing has none', async () => {
+it('a transaction has one number, and a run that writes nothing only meets its holder', async () => {
   const { world, write, numbered, recordsIn } = await start();
   const also = ['p:b', 'p:c'].map((id) => world.incrementCommand('account', id, 1));
   const holder = { ...numbered('account', 'p:a'), also };
@@ -166,7 +166,11 @@ it('a transaction has one number, and a run that writes nothing has none', async
   expect(regions.map(recordsIn)).toEqual([1, 1, 1]);
   await expect(write('ap', { ...numbered('account', 'p:d'), also })).rejects.toMatchObject(takenBy(holder));
   const check = { ...numbered('account', 'p:a'), ...checkOf({ partitionKey: 'p', reads: [] }) };
-  expect(await write('ap', check)).toMatchObject({ replayed: false });
+  await expect(write('ap', check)).rejects.toMatchObject(takenBy(holder));
+  const ofOther = { ...check, writeNumber: `${check.writeNumber}0` };
+  expect(await write('ap', ofOther)).toMatchObject({ replayed: false });
+  await world.converged();
+  expect(regions.map(recordsIn)).toEqual([1, 1, 1]);
 });
 
 it('a number expires with the record of its mutation id', async () => {
