@@ -6,6 +6,7 @@ import type { CallOptions } from '../api-call.js';
 import { AtollError } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
 import { checkedOptions, checkText } from './check-arguments.js';
+import type { SendOptions } from './calls/session-calls.js';
 import type { SessionContext } from './session-context.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
@@ -163,7 +164,7 @@ export async function readEntities<E>(
   context: SessionContext,
   type: string,
   ids: readonly string[],
-  { select, ...options }: ReadOptions & { readonly select?: readonly string[] | undefined },
+  { select, ...options }: ReadOptions & Pick<SendOptions, 'isRetriedByCaller'> & { readonly select?: readonly string[] | undefined },
   noted = select,
 ): Promise<readonly Read<E>[]> {
   const reads: Read<E>[] = [];

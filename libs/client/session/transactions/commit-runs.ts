@@ -9,7 +9,8 @@
  * ```
  *
  * All runs, and all attempts of a request, have one mutation id. The leader looks that id up before it checks
- * anything else. So no outcome of a run reaches the caller unless the leader has found no earlier attempt.
+ * anything else. So no outcome of a run reaches the caller unless the leader has found no earlier attempt,
+ * and no read that has changed. That includes a rejection of the commit, which is then checked like an error.
  */
 import type { TransactionResult, TransactionRun } from '@atoll/api/types.js';
 import { isPathOfRead } from '@atoll/core/sessions/conditions.js';
@@ -20,7 +21,11 @@ import type { EncodedChange } from '../changes.js';
 import type { SessionContext, WriteOptions } from '../session-context.js';
 
 /** What one run has read, and what it has decided. `result` is a text that the regions only store. */
-export type Run = { readonly reads: TransactionRun['reads'] } & (
+export type Run = {
+  readonly reads: TransactionRun['reads'];
+  /** A read did not come from the leader. */
+  readonly hasLocalRead?: boolean;
+} & (
   { readonly changes: readonly EncodedChange[]; readonly result: string } | { readonly error: unknown }
 );
 
@@ -29,7 +34,7 @@ interface Runs {
   readonly mutationId: string;
   readonly options: WriteOptions & { readonly note?: string | undefined };
   /** If it throws, the transaction ends without a check. */
-  readonly run: () => Promise<Run>;
+  readonly run: (earlier: Run | undefined) => Promise<Run>;
   /** Whether a new run can succeed after `precondition_failed` at this path. Default: only for a read. */
   readonly isConflictAt?: (path: string) => boolean;
 }
@@ -40,25 +45,26 @@ interface Runs {
  */
 export async function commitRuns(context: SessionContext, runs: Runs): Promise<string | undefined> {
   const { clock, timeoutMillis } = context.failover;
-  const deadlineMillis = clock.monotonicMillis() + timeoutMillis;
-  for (let count = 1; ; count += 1) {
-    const run = await runs.run();
+  let deadlineMillis = clock.monotonicMillis() + timeoutMillis;
+  for (let count = 1, run: Run | undefined; ; count += 1) {
+    run = await runs.run(run);
     const response = await sendRun(context, runs, run);
     if (!(response instanceof AtollError)) {
       if (response.replayed) return response.result;
       if ('error' in run) throw run.error;
       return run.result;
     }
-    if (clock.monotonicMillis() > deadlineMillis) {
+    // A region that is behind must not use up the time for conflicts with other requests.
+    if (run.hasLocalRead) deadlineMillis = clock.monotonicMillis() + timeoutMillis;
+    else if (clock.monotonicMillis() > deadlineMillis) {
       const detail = `other requests keep changing what the transaction reads; it has run ${count} times. Retry the request with the same idempotency key`;
       throw new AtollError('unavailable', detail, { retryable: true, cause: response });
-    }
-    await sleep(clock, backoffMillis(count, undefined, clock.fraction()));
+    } else await sleep(clock, backoffMillis(count, undefined, clock.fraction()));
   }
 }
 
 /**
- * @returns the error if the run has a conflict
+ * @returns the error if a new run is needed
  * @throws AtollError any other error
  */
 async function sendRun(
@@ -77,17 +83,30 @@ async function sendRun(
       (region, call) =>
         region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
     );
-  try {
-    return await send(changes, { reads, result });
-  } catch (error) {
-    if (!(error instanceof AtollError)) throw error;
-    if (isConflict(error, isConflictAt)) return error;
-    if (error.retryable || changes.length + reads.length === 0) throw error;
-    // A region rejects an invalid request before the leader can look for an earlier attempt.
-    const found = await send([], { reads: [], result: '' });
-    if (found.replayed) return found;
-    throw error;
+  // A region rejects an invalid request before the leader can check its reads, or look for an earlier attempt.
+  // So each rejection is followed by a request with less in it.
+  const requests = [
+    () => send(changes, { reads, result }),
+    ...(changes.length > 0 && reads.length > 0 ? [() => send([], { reads, result: '' })] : []),
+    ...(changes.length + reads.length > 0 ? [() => send([], { reads: [], result: '' })] : []),
+  ];
+  let rejection: AtollError | undefined;
+  for (const [index, request] of requests.entries()) {
+    // The leader cannot check these reads. A run with its own reads either avoids them, or fails at the read.
+    if (rejection && run.hasLocalRead && index === requests.length - 1) return rejection;
+    try {
+      const response = await request();
+      if (!rejection || response.replayed) return response;
+      break;
+    } catch (error) {
+      if (!(error instanceof AtollError)) throw error;
+      if (isConflict(error, isConflictAt)) return error;
+      // A session gets `session_lost_writes` only once.
+      if (error.retryable || error.code === 'session_lost_writes') throw error;
+      rejection ??= error;
+    }
   }
+  throw rejection as AtollError;
 }
 
 /**

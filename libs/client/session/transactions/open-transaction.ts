@@ -6,10 +6,11 @@ import { AtollError, invalidRequest } from '../../errors.js';
 import { uuidOf } from '../../request-ids.js';
 import { encodeChange, type AnyChange, type EncodedChange } from '../changes.js';
 import { checkedOptions, checkText } from '../check-arguments.js';
-import { readEntities, type Read, type ReadOptions } from '../reads.js';
+import type { Read } from '../reads.js';
 import type { SessionContext } from '../session-context.js';
 import type { RunningTransaction } from '../steps/runs.js';
 import type { Run } from './commit-runs.js';
+import type { RunReads } from './run-reads.js';
 import type { TransactionEntities } from './transaction-api.js';
 
 const changeOptionNames = ['ifUnchanged', 'ifExists', 'basedOn', 'event', 'metadata'];
@@ -24,8 +25,8 @@ export class OpenTransaction implements RunningTransaction {
   isRunning = true;
   /** The first error of a read or write. */
   failure: { readonly error: unknown } | undefined;
-  /** By `entityKey`, as are the next two maps. An entity is requested once, so all its reads are equal. */
-  private readonly requested = new Map<string, Promise<Read<unknown>>>();
+  /** Each has an `entityKey`, as in the next two maps. */
+  private readonly requested = new Set<string>();
   private readonly received = new Map<string, Read<unknown>>();
   private readonly written = new Map<string, EncodedChange>();
   private readonly named = new Set<string>();
@@ -34,7 +35,7 @@ export class OpenTransaction implements RunningTransaction {
   constructor(
     private readonly context: SessionContext,
     private readonly mutationId: string,
-    private readonly readOptions: Pick<ReadOptions, 'maxWaitMillis'>,
+    private readonly source: RunReads,
   ) {}
 
   get reads(): Run['reads'] {
@@ -43,7 +44,7 @@ export class OpenTransaction implements RunningTransaction {
 
   /** @throws AtollError `invalid_request` if the function has not awaited a read, and so may write more */
   finishChanges(): readonly EncodedChange[] {
-    const open = [...this.requested.keys()].find((key) => !this.received.has(key));
+    const open = [...this.requested].find((key) => !this.received.has(key));
     if (open === undefined) return [...this.written.values()];
     throw invalidRequest(`the transaction function has returned before its read of ${open}; await each read`);
   }
@@ -86,23 +87,11 @@ export class OpenTransaction implements RunningTransaction {
       throw invalidRequest(
         `the transaction function reads ${written} after it has written it; read it first`,
       );
-    const ids = [...new Set(given.map(String))].filter((id) => !this.requested.has(entityKey({ type, id })));
-    const reading = this.context.runs.outside(() =>
-      readEntities(this.context, type, ids, { ...this.readOptions, consistency: 'strong' }),
-    );
-    for (const [index, id] of ids.entries()) {
-      const key = entityKey({ type, id });
-      const receive = (reads: readonly Read<unknown>[]): Read<unknown> => {
-        const read = reads[index] as Read<unknown>;
-        this.received.set(key, read);
-        return read;
-      };
-      this.requested.set(key, reading.then(receive));
-    }
-    // A copy, because the function may change the value, and the original is the basis of an update.
-    return Promise.all(
-      keys.map(async (key) => structuredClone(await this.requested.get(key)) as Read<unknown>),
-    );
+    for (const key of keys) this.requested.add(key);
+    const reads = await Promise.all(this.source.read(type, given.map(String)));
+    for (const read of reads) this.received.set(entityKey(read), read);
+    // Copies, because the function may change a value, and the original is the basis of an update.
+    return reads.map((read) => structuredClone(read));
   }
 
   private write(change: AnyChange): void {

@@ -5,8 +5,9 @@ import type { Read } from '../reads.js';
 type CollectedOptions<E> = Conditions & Annotated<EventInput<E>>;
 
 /**
- * The entities of one strong type inside a transaction function. Reads have the level `strong`. Writes work
- * as those of a session, but they are only collected, and are sent together when the function has returned.
+ * The entities of one strong type inside a transaction function. A read can be stale, but the function then
+ * runs again, and its caller sees nothing of the stale run. Writes work as those of a session, but they are
+ * only collected, and are sent together when the function has returned.
  */
 export interface TransactionEntities<E> {
   /**
