@@ -4,6 +4,7 @@ import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
 import { systemNetwork } from './http/timed-connection.js';
 import { connectRegion, type RegionClient } from './region-client.js';
+import { RegionTypes } from './region-types.js';
 import type { ClientContext, SessionOptions } from './session/session-context.js';
 import { createSession, type Session } from './session/session.js';
 import { SharedFeeds } from './feeds/shared-feeds.js';
@@ -160,7 +161,7 @@ export function combineRegions<S>(
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis }, clock);
   const feeds = new SharedFeeds(failover);
-  const context: ClientContext = { failover, feeds, refreshMillis };
+  const context: ClientContext = { failover, feeds, types: new RegionTypes(failover, refreshMillis), refreshMillis };
   const client: AtollClient<S> = {
     session: (options) => createSession<S>(context, options),
     barrier: () =>

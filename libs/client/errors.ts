@@ -79,7 +79,10 @@ export function invalidRequest(message: string): AtollError {
   return new AtollError('invalid_request', message, { retryable: false });
 }
 
-/** The region responded with an error. The request was not executed, unless an earlier attempt was. */
+/**
+ * The region responded with an error. If it is `retryable`, a write may be stored, and after `acks_incomplete`
+ * it is: retry with the same idempotency key, and never with a new one. Otherwise this attempt stored nothing.
+ */
 export class RequestRejected extends AtollError {
   protected static override readonly brand: string = 'atoll/RequestRejected/';
 

@@ -32,6 +32,7 @@ export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export { outsideTrace, traceCall, traceparentOfCall } from './tracing.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
+export type { RegionTypes } from './region-types.js';
 export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';
 export {
   SessionContext,

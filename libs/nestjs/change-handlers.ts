@@ -172,22 +172,11 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * A factory has no placeholder, and cannot run without a request. Its token or its code usually names the
-   * class. Otherwise its first result fails. It may return a singleton, whose handlers run.
+   * A factory has no placeholder, and cannot run without a request. So its first result fails. It may return a
+   * singleton, whose handlers run.
    */
   private rejectHandlersOfFactory(provider: Provider, singletons: ReadonlySet<unknown>): void {
     const factory = provider.metatype as (...injected: unknown[]) => unknown;
-    const created = Array.from(
-      String(factory).matchAll(/\bnew\s+(?:[\w$]+\.)*([\w$]+)/g),
-      ([, name]) => name,
-    );
-    const { token } = provider;
-    for (const type of decorated) {
-      if ([...singletons].some((instance) => instance instanceof type)) continue;
-      const named = typeof token === 'function' && token.prototype instanceof type ? token : type;
-      if (named === token || created.includes(type.name))
-        this.rejectHandlersOf(Object.create(named.prototype as object));
-    }
     const check = (instance: unknown): unknown => {
       if (!singletons.has(instance) && [...decorated].some((type) => instance instanceof type))
         this.rejectHandlersOf(instance);

@@ -1,3 +1,4 @@
+import { runInNewContext } from 'node:vm';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { newMutationId, type AtollClient } from '@atoll/client';
 import { createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
@@ -54,6 +55,8 @@ describe('a point-in-time read', () => {
       const original = { value: { title: 'first', views: 2 }, version: created.version };
       expect(await entities.readAt('1', { at: first })).toMatchObject(original);
       expect(await entities.readAt('1', { at: new Date(first) })).toMatchObject(original);
+      const ofOtherRealm = runInNewContext('new Date(first)', { first }) as Date;
+      expect(await entities.readAt('1', { at: ofOtherRealm })).toMatchObject(original);
       expect(await entities.readAt('1', { before: changed.dot })).toMatchObject(original);
       expect((await entities.readAt('1', { before: deleted.dot })).value).toEqual({
         title: 'second',

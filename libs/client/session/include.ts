@@ -5,7 +5,6 @@ import { isEntityRef } from '@atoll/core/events/event-codec.js';
 import type { EntityReferences } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
 import { checkedOptions } from './check-arguments.js';
-import { describedTypes } from './described-types.js';
 import { isPlainObject } from './operations-of.js';
 import { readEntities, type Found, type Read, type ReadOptions } from './reads.js';
 import type { FieldList, Select, Selected } from './selection.js';
@@ -156,7 +155,7 @@ async function referencesOf(
   const wanted = Object.entries(checkedOptions(include)).filter(([, how]) => how !== undefined);
   const targetIn = (types: readonly EntityTypeDescription[], field: string): string | undefined =>
     types.find(({ name }) => name === type)?.fields[field]?.references;
-  const types = await describedTypes(client, (known) =>
+  const types = await client.types.known((known) =>
     wanted.every(([field]) => targetIn(known, field) !== undefined),
   );
   // The read then fails, and says whether the type is unknown or forbidden.

@@ -9,6 +9,7 @@ import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
 import type { RegionClient } from '../region-client.js';
+import type { RegionTypes } from '../region-types.js';
 import type { SessionTokens } from './session-tokens.js';
 
 /** The time for all requests of one join. */
@@ -20,9 +21,6 @@ const hedgeMillis = 150;
  */
 const requestsMax = 16;
 
-/** For each client, a type that its access token may read. */
-const readableTypes = new WeakMap<Failover, string>();
-
 /** Any read returns one token that covers those that were sent. */
 export async function joinTokens(
   region: RegionClient,
@@ -32,16 +30,12 @@ export async function joinTokens(
   return (await region.readMany(type, ['-'], { ...call, consistency: 'eventual' })).session;
 }
 
-/** Call it after a successful request. The permission to write a type includes reading it. */
-export function noteReadableType(failover: Failover, type: string): void {
-  if (type !== '') readableTypes.set(failover, type);
-}
-
 /**
  * Joins tokens while `isLong` is true. If no region responds in time, the remaining tokens stay as they are.
  */
 export async function shortenTokens(
   failover: Failover,
+  types: RegionTypes,
   tokens: SessionTokens,
   isLong: () => boolean,
 ): Promise<void> {
@@ -54,7 +48,7 @@ export async function shortenTokens(
   async function joinGroup(session: string): Promise<boolean> {
     const response = await firstResponse(failover, regions, signal, async (region) => ({
       region,
-      token: await joinWithAnyType(failover, region, { session, signal }),
+      token: await joinWithAnyType(types, region, { session, signal }),
     }));
     if (response === undefined || signal.aborted) return false;
     const { region, token } = response;
@@ -103,14 +97,12 @@ async function firstResponse<T extends object>(
 
 /** A client that has only called other services knows no type yet. */
 async function joinWithAnyType(
-  failover: Failover,
+  types: RegionTypes,
   region: RegionClient,
   call: CallOptions,
 ): Promise<string | null> {
-  // A region lists only the types that the access token may read.
-  const type = readableTypes.get(failover) ?? (await region.types({ signal: call.signal }))[0]?.name;
+  const type = (types.readable ??= (await types.ask(region, call.signal))[0]?.name);
   if (type === undefined)
     throw new AtollError('permission_denied', 'the access token may read no type', { retryable: false });
-  noteReadableType(failover, type);
   return joinTokens(region, type, call);
 }

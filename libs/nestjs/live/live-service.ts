@@ -37,7 +37,7 @@ export class LiveService {
     const client = contextOf(atoll);
     const { failover, feeds } = client;
     const { clock } = failover;
-    this.context = { client, failover, facts: new RegionFacts(clock), clock, report };
+    this.context = { client, failover, facts: new RegionFacts(clock, client.types), clock, report };
     this.types = new WatchedTypes(feeds);
     this.lists = new SharedLists(this.context);
     this.budgets = new UserBudgets(clock, (user) => this.streams.has(user));

@@ -5,6 +5,7 @@ import {
   type Clock,
   type FieldDescriptions,
   type RegionClient,
+  type RegionTypes,
   type ValueKind,
 } from '@atoll/client/internal';
 
@@ -15,11 +16,6 @@ const stalenessAgeMillisMax = 1_000;
  * shards.
  */
 const probeIds = Array.from({ length: 64 }, (_, index) => `-${index}`);
-
-interface Types {
-  readonly sinceMillis: number;
-  readonly fields: ReadonlyMap<string, FieldDescriptions>;
-}
 
 interface Probe {
   /** The time at which the probe ended. Absent while it runs. */
@@ -33,11 +29,9 @@ interface Probe {
  * for them.
  */
 export class RegionFacts {
-  private readonly types = new Map<RegionClient, Types>();
   private readonly probes = new Map<RegionClient, Probe>();
-  private strongTypes: ReadonlySet<string> = new Set();
 
-  constructor(private readonly clock: Clock) {}
+  constructor(private readonly clock: Clock, private readonly types: RegionTypes) {}
 
   /**
    * The fields of a type, as browsers get them; `undefined` if the region has no such type.
@@ -51,14 +45,16 @@ export class RegionFacts {
     type: string,
     { expected = [], signal }: { readonly expected?: readonly string[]; readonly signal?: AbortSignal } = {},
   ): Promise<FieldDescriptions | undefined> {
-    const cached = this.cachedTypes(region)?.fields.get(type);
-    if (cached && expected.every((name) => Object.hasOwn(cached, name))) return cached;
-    return (await this.loadTypes(region, signal)).fields.get(type);
+    const isType = ({ name }: EntityTypeDescription): boolean => name === type;
+    const cached = this.types.recentOf(region, typesAgeMillisMax)?.find(isType);
+    const isEnough = cached && expected.every((name) => Object.hasOwn(cached.fields, name));
+    const described = isEnough ? cached : (await this.types.ask(region, signal)).find(isType);
+    return described && fieldsForBrowsers(described);
   }
 
   /** Whether the type was strong in the last description that any region has sent. */
   isStrong(type: string): boolean {
-    return this.strongTypes.has(type);
+    return this.types.last.some(({ name, consistency }) => name === type && consistency === 'strong');
   }
 
   /**
@@ -79,7 +75,7 @@ export class RegionFacts {
 
   private async probe(region: RegionClient): Promise<number | null> {
     try {
-      const [type] = (this.cachedTypes(region) ?? (await this.loadTypes(region))).fields.keys();
+      const type = (this.types.recentOf(region, typesAgeMillisMax) ?? (await this.types.ask(region)))[0]?.name;
       if (type === undefined) return null;
       const sentMillis = this.clock.monotonicMillis();
       const { entities } = await region.readMany(type, probeIds);
@@ -89,22 +85,6 @@ export class RegionFacts {
       if (error instanceof AtollError) return null;
       throw error;
     }
-  }
-
-  private cachedTypes(region: RegionClient): Types | undefined {
-    const types = this.types.get(region);
-    return types && this.clock.monotonicMillis() - types.sinceMillis < typesAgeMillisMax ? types : undefined;
-  }
-
-  private async loadTypes(region: RegionClient, signal?: AbortSignal): Promise<Types> {
-    const described = await region.types({ signal });
-    const fields = new Map(described.map((type) => [type.name, fieldsForBrowsers(type)]));
-    const types = { sinceMillis: this.clock.monotonicMillis(), fields };
-    this.types.set(region, types);
-    this.strongTypes = new Set(
-      described.filter((type) => type.consistency === 'strong').map(({ name }) => name),
-    );
-    return types;
   }
 }
 

@@ -546,18 +546,16 @@ describe('@OnChange', () => {
       PerRequest,
       { provide: 'mailer', inject: [PerRequest], useFactory: createMailer },
     ],
-    [
-      'is transient',
-      { provide: 'mailer', scope: Scope.TRANSIENT, useFactory: () => createMailer() },
-      { provide: 'user', inject: ['mailer'], useFactory: () => ({}) },
-    ],
-  ])('fails the start in a factory that %s', async (_, ...providers) => {
-    await expect(start(...providers)).rejects.toThrow(needsSingleton);
+  ])('fails the first use of a factory that %s', async (_, ...providers) => {
+    const started = await start(...providers);
+    const { provide } = providers.at(-1) as { provide: string };
+    await expect(started.resolve(provide)).rejects.toThrow(needsSingleton);
   });
 
-  it('fails the first use of a factory that does not name its class', async () => {
-    const started = await start({ provide: 'mailer', scope, useFactory: () => createMailer() });
-    await expect(started.resolve('mailer')).rejects.toThrow(needsSingleton);
+  it('fails the start in a transient factory that a singleton injects', async () => {
+    const mailer = { provide: 'mailer', scope: Scope.TRANSIENT, useFactory: () => createMailer() };
+    const starting = start(mailer, { provide: 'user', inject: ['mailer'], useFactory: () => ({}) });
+    await expect(starting).rejects.toThrow(needsSingleton);
   });
 
   it('accepts a request-scoped factory that returns a singleton', async () => {

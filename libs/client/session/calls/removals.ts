@@ -9,7 +9,6 @@ import type { Operation, PolicyDefinition } from '@atoll/core/policies/policy-de
 import { innermost, needsResolution, resolveOperation } from '@atoll/core/policies/resolve-operation.js';
 import { RequestRejected } from '../../errors.js';
 import type { EncodedChange } from '../changes.js';
-import { describedTypes } from '../described-types.js';
 import { innermostOf } from '../operations-of.js';
 import type { ClientContext } from '../session-context.js';
 
@@ -28,7 +27,7 @@ export async function hasRemoval(client: ClientContext, changes: readonly Encode
     // The meaning of `set` depends on the policy.
     const sets = operations.filter((_operation, index) => ops[index] === 'set');
     if (sets.length === 0) continue;
-    const types = await describedTypes(client, (known) =>
+    const types = await client.types.known((known) =>
       known.some(({ name, fields }) => name === type && sets.every(({ field }) => field in fields)),
     );
     const fields = types.find(({ name }) => name === type)?.fields;

@@ -3,11 +3,12 @@ import type { AcksOptions } from '../../api-call.js';
 import { AtollError, incompleteWrite, RequestRejected } from '../../errors.js';
 import type { Failover } from '../../failover.js';
 import type { RegionClient } from '../../region-client.js';
+import type { RegionTypes } from '../../region-types.js';
 import { cutOffLeaderOf } from '../../routing/leader-detours.js';
 import { traceparentOfCall, traceRetry } from '../../tracing.js';
 import type { SessionSender } from '../session-sender.js';
 import type { SessionTokens } from '../session-tokens.js';
-import { joinTokens, noteReadableType, shortenTokens } from '../token-join.js';
+import { joinTokens, shortenTokens } from '../token-join.js';
 import { caughtUpSessionOf } from './removals.js';
 import { WriteAttempts } from './write-attempts.js';
 
@@ -57,6 +58,7 @@ interface SessionHeader {
 
 interface Parts {
   readonly failover: Failover;
+  readonly types: RegionTypes;
   readonly tokens: SessionTokens;
   readonly sender: SessionSender;
   readonly traceparent: string | undefined;
@@ -73,6 +75,7 @@ export class SessionCalls {
   /** True once the session has called a region or a service. */
   hasCalled = false;
   private readonly failover: Failover;
+  private readonly types: RegionTypes;
   private readonly tokens: SessionTokens;
   private readonly sender: SessionSender;
   private readonly traceparent: string | undefined;
@@ -80,8 +83,9 @@ export class SessionCalls {
   private shortening: Promise<void> | undefined;
   private runningCalls = 0;
 
-  constructor({ failover, tokens, sender, traceparent }: Parts) {
+  constructor({ failover, types, tokens, sender, traceparent }: Parts) {
     this.failover = failover;
+    this.types = types;
     this.tokens = tokens;
     this.sender = sender;
     this.traceparent = traceparent;
@@ -115,7 +119,7 @@ export class SessionCalls {
 
   // eslint-disable-next-line no-unused-private-class-members -- `runCall` calls it on each session
   private shorten(): Promise<void> {
-    this.shortening ??= shortenTokens(this.failover, this.tokens, () => this.hasLongHeader).finally(
+    this.shortening ??= shortenTokens(this.failover, this.types, this.tokens, () => this.hasLongHeader).finally(
       () => (this.shortening = undefined),
     );
     return this.shortening;
@@ -187,7 +191,7 @@ export class SessionCalls {
       );
       this.tokens.received(session, result.session);
       // A batch also succeeds if it may not write its type.
-      if (!('outcomes' in result)) noteReadableType(this.failover, type);
+      if (!('outcomes' in result) && type !== '') this.types.readable = type;
       return result;
     };
     // Another call may have set tokens aside while they were combined.

@@ -1,3 +1,43 @@
+/**
+ * A checkout takes the units of several counters, all or none, and then does its work. No transaction spans
+ * these counters. The process can die after any write, and a retry can run beside the first attempt, in another
+ * region. Still, units must not be given back while an attempt sells them.
+ *
+ * So each step is a write whose id every attempt derives again, and an attempt looks for the writes of the
+ * others. In this example, a cup arrives while two attempts take tea and a cup:
+ *
+ * ```
+ *   attempt A                                attempt B
+ *   spend tea
+ *   spend cup: not enough                    spend tea: a replay
+ *                        (a cup arrives)     spend cup
+ *                                            no announcement, no return: do the work
+ *   announce the shortage in every region
+ *   spend cup again: B's spend is found
+ *   decide "keep", do the work
+ * ```
+ *
+ * A announces before it looks for spends again, and B spends before it looks for an announcement. As in
+ * Dekker's algorithm, at least one of them sees the other. An attempt that knows of an announcement proposes to
+ * keep or to return the units, and one region stores the first proposal. All paths are:
+ *
+ * ```
+ *                  no announcement
+ *   spend 1, 2, … ─────────────────────────────────────▶ work ──▶ done
+ *     │         └── an announcement ──┐          keep ┌───┘│ a declared rejection
+ *     ▼ not enough                    ▼               │    ▼
+ *   announce ──▶ spend the rest ──▶ decide ───────────┴─▶ return 1, 2, … ──▶ failed
+ * ```
+ *
+ * Further rules:
+ * - Spend 1 and return 1 come before the others. The note of a return has the failure. A deleted entity gets
+ *   no return, even if it was created again.
+ * - Announcements and proposals go to the first item that exists. Attempts can differ on that, if an item is
+ *   deleted and created again. So each reads the proposals of all items after it has stored its own, and acts
+ *   only if they agree.
+ * - A retry must take the same units, because the first attempt may have sold them. The ids of part 1 do not
+ *   depend on the units, and the note of each spend has a digest of all units.
+ */
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
@@ -60,33 +100,7 @@ type Spent = Taken | AtollError;
  */
 const catchUpMillis = 1_000;
 
-/**
- * Takes units, all or none, and does the work that needs them. See `Session.take`.
- *
- * ```
- *                  no announcement
- *   spend 1, 2, … ─────────────────────────────────────▶ work ──▶ done
- *     │         └── an announcement ──┐          keep ┌───┘│ a declared rejection
- *     ▼ not enough                    ▼               │    ▼
- *   announce ──▶ spend the rest ──▶ decide ───────────┴─▶ return 1, 2, … ──▶ failed
- * ```
- *
- * Every step is a write with an id of its own, so a request that was interrupted anywhere can be retried.
- * Spend 1 and return 1 come before the others. The note of a return has the failure. A deleted entity gets no
- * return, also if it was created again.
- *
- * Units can arrive while two attempts run, so that only one is rejected. As in Dekker's algorithm, that
- * attempt announces the shortage in every region before it looks for spends again, and the other looks for an
- * announcement after its spends. So no attempt proposes to return units with which another has begun the
- * work. Of several proposals, one region stores the first.
- *
- * Announcements and proposals go to the first item that exists. Attempts can differ on that, if an item is
- * deleted and created again. So each reads the proposals of all items after it has stored its own, and acts
- * only if they agree.
- *
- * A retried request must take the same units: the first attempt may have sold them. The ids of part 1 do not
- * depend on the units, and the note of each spend has a digest of all units.
- */
+/** See `Session.take`. */
 export async function takeUnits<T>(
   context: SessionContext,
   purpose: string,
@@ -303,7 +317,7 @@ function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Un
  * @returns the error `insufficient_escrow` in that case
  */
 async function findSoldOut(context: SessionContext, parts: readonly Part[]): Promise<AtollError | undefined> {
-  const types = await context.failover.call((region, signal) => region.types({ signal }));
+  const types = await context.client.types.fresh();
   const isSoldOut = async ({ type, id, field, by }: Part): Promise<boolean> => {
     const declared = types.find(({ name }) => name === type);
     const { min } = (declared?.fields[field]?.policy ?? {}) as { readonly min?: number };
