@@ -161,7 +161,12 @@ export function combineRegions<S>(
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis }, clock);
   const feeds = new SharedFeeds(failover);
-  const context: ClientContext = { failover, feeds, types: new RegionTypes(failover, refreshMillis), refreshMillis };
+  const context: ClientContext = {
+    failover,
+    feeds,
+    types: new RegionTypes(failover, refreshMillis),
+    refreshMillis,
+  };
   const client: AtollClient<S> = {
     session: (options) => createSession<S>(context, options),
     barrier: () =>

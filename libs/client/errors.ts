@@ -80,8 +80,9 @@ export function invalidRequest(message: string): AtollError {
 }
 
 /**
- * The region responded with an error. If it is `retryable`, a write may be stored, and after `acks_incomplete`
- * it is: retry with the same idempotency key, and never with a new one. Otherwise this attempt stored nothing.
+ * The region responded with an error. If it is `retryable`, a write may be stored, and after
+ * `acks_incomplete` it is: retry with the same idempotency key, and never with a new one. Otherwise this
+ * attempt stored nothing.
  */
 export class RequestRejected extends AtollError {
   protected static override readonly brand: string = 'atoll/RequestRejected/';

@@ -172,8 +172,8 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /**
-   * A factory has no placeholder, and cannot run without a request. So its first result fails. It may return a
-   * singleton, whose handlers run.
+   * A factory has no placeholder, and cannot run without a request. So its first result fails. It may return
+   * a singleton, whose handlers run.
    */
   private rejectHandlersOfFactory(provider: Provider, singletons: ReadonlySet<unknown>): void {
     const factory = provider.metatype as (...injected: unknown[]) => unknown;

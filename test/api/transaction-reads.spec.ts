@@ -50,18 +50,21 @@ function newBank(nearest: 'us' | 'eu' = 'us', timeoutMillis = steady.timeoutMill
 }
 
 describe('a transaction function without a conflict', { timeout: 60_000 }, () => {
-  it.each(['us', 'eu'] as const)('makes no strong read and one commit in %s, also after its own writes', async (nearest) => {
-    const { a, b, calls, run } = newBank(nearest);
-    for (const expected of [0, 1, 2]) {
-      const cents = await run(async (tx) => {
-        const { value } = await tx.account.read(a);
-        await tx.wallet.read(b);
-        tx.account.update(a, one);
-        return value?.cents ?? 0;
-      });
-      expect([cents, calls.splice(0)]).toEqual([expected, ['local 1 account', 'local 1 wallet', 'commit']]);
-    }
-  });
+  it.each(['us', 'eu'] as const)(
+    'makes no strong read and one commit in %s, also after its own writes',
+    async (nearest) => {
+      const { a, b, calls, run } = newBank(nearest);
+      for (const expected of [0, 1, 2]) {
+        const cents = await run(async (tx) => {
+          const { value } = await tx.account.read(a);
+          await tx.wallet.read(b);
+          tx.account.update(a, one);
+          return value?.cents ?? 0;
+        });
+        expect([cents, calls.splice(0)]).toEqual([expected, ['local 1 account', 'local 1 wallet', 'commit']]);
+      }
+    },
+  );
 
   it('reads from the leader, in the same run, once the nearest region has failed a read', async () => {
     const { a, b, calls, hooks, run } = newBank();
@@ -97,7 +100,8 @@ describe('a first run that reads stale data', { timeout: 60_000 }, () => {
 
   it('does not give the caller the error of a write that must wait for a failed one', async () => {
     const { a, b, region, session, fallBehind, run } = newBank('us', -1);
-    region.change = () => Promise.reject(Object.assign(new NoResponse('lost', true), { code: 'deadline_exceeded' }));
+    region.change = () =>
+      Promise.reject(Object.assign(new NoResponse('lost', true), { code: 'deadline_exceeded' }));
     await expect(session.account.update(b, { note: 'busy' })).rejects.toMatchObject({ retryable: true });
     await fallBehind();
     const result = await run(async (tx) =>

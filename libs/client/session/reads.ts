@@ -164,7 +164,11 @@ export async function readEntities<E>(
   context: SessionContext,
   type: string,
   ids: readonly string[],
-  { select, ...options }: ReadOptions & Pick<SendOptions, 'isRetriedByCaller'> & { readonly select?: readonly string[] | undefined },
+  {
+    select,
+    ...options
+  }: ReadOptions &
+    Pick<SendOptions, 'isRetriedByCaller'> & { readonly select?: readonly string[] | undefined },
   noted = select,
 ): Promise<readonly Read<E>[]> {
   const reads: Read<E>[] = [];

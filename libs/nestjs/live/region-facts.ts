@@ -31,7 +31,10 @@ interface Probe {
 export class RegionFacts {
   private readonly probes = new Map<RegionClient, Probe>();
 
-  constructor(private readonly clock: Clock, private readonly types: RegionTypes) {}
+  constructor(
+    private readonly clock: Clock,
+    private readonly types: RegionTypes,
+  ) {}
 
   /**
    * The fields of a type, as browsers get them; `undefined` if the region has no such type.
@@ -75,7 +78,8 @@ export class RegionFacts {
 
   private async probe(region: RegionClient): Promise<number | null> {
     try {
-      const type = (this.types.recentOf(region, typesAgeMillisMax) ?? (await this.types.ask(region)))[0]?.name;
+      const type = (this.types.recentOf(region, typesAgeMillisMax) ?? (await this.types.ask(region)))[0]
+        ?.name;
       if (type === undefined) return null;
       const sentMillis = this.clock.monotonicMillis();
       const { entities } = await region.readMany(type, probeIds);

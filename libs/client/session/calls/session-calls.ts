@@ -119,9 +119,12 @@ export class SessionCalls {
 
   // eslint-disable-next-line no-unused-private-class-members -- `runCall` calls it on each session
   private shorten(): Promise<void> {
-    this.shortening ??= shortenTokens(this.failover, this.types, this.tokens, () => this.hasLongHeader).finally(
-      () => (this.shortening = undefined),
-    );
+    this.shortening ??= shortenTokens(
+      this.failover,
+      this.types,
+      this.tokens,
+      () => this.hasLongHeader,
+    ).finally(() => (this.shortening = undefined));
     return this.shortening;
   }
 

@@ -338,7 +338,9 @@ export class FollowedQuery<E> implements LiveList<E> {
         await sleep(this.clock, this.millisLeftOf(queryIntervalMillis));
       this.startedMillis = this.clock.monotonicMillis();
       if (query.range !== undefined && this.orderBy === undefined) {
-        const described = (await this.parent.client.types.ask(region, signal)).find(({ name }) => name === type);
+        const described = (await this.parent.client.types.ask(region, signal)).find(
+          ({ name }) => name === type,
+        );
         this.orderBy = described?.indexes[query.index]?.orderBy ?? undefined;
       }
       return await sendQuery(region, type, { ...query, ...page }, { ...call, maxWaitMillis, signal });

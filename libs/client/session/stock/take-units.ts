@@ -1,7 +1,7 @@
 /**
  * A checkout takes the units of several counters, all or none, and then does its work. No transaction spans
- * these counters. The process can die after any write, and a retry can run beside the first attempt, in another
- * region. Still, units must not be given back while an attempt sells them.
+ * these counters. The process can die after any write, and a retry can run beside the first attempt, in
+ * another region. Still, units must not be given back while an attempt sells them.
  *
  * So each step is a write whose id every attempt derives again, and an attempt looks for the writes of the
  * others. In this example, a cup arrives while two attempts take tea and a cup:
@@ -18,8 +18,8 @@
  * ```
  *
  * A announces before it looks for spends again, and B spends before it looks for an announcement. As in
- * Dekker's algorithm, at least one of them sees the other. An attempt that knows of an announcement proposes to
- * keep or to return the units, and one region stores the first proposal. All paths are:
+ * Dekker's algorithm, at least one of them sees the other. An attempt that knows of an announcement proposes
+ * to keep or to return the units, and one region stores the first proposal. All paths are:
  *
  * ```
  *                  no announcement

@@ -25,9 +25,7 @@ export type Run = {
   readonly reads: TransactionRun['reads'];
   /** A read did not come from the leader. */
   readonly hasLocalRead?: boolean;
-} & (
-  { readonly changes: readonly EncodedChange[]; readonly result: string } | { readonly error: unknown }
-);
+} & ({ readonly changes: readonly EncodedChange[]; readonly result: string } | { readonly error: unknown });
 
 interface Runs {
   readonly partitionKey: string;
@@ -69,24 +67,28 @@ export async function commitRuns(context: SessionContext, runs: Runs): Promise<s
  */
 async function sendRun(
   context: SessionContext,
-  { partitionKey, mutationId, options: { note, ...options }, isConflictAt = isPathOfRead }: Runs,
+  { partitionKey, mutationId, options: { note, number, ...options }, isConflictAt = isPathOfRead }: Runs,
   run: Run,
 ): Promise<TransactionResult | AtollError> {
   const { reads } = run;
   const { changes = [], result = '' } = 'error' in run ? {} : run;
   // A run without changes needs the leader too.
   const writtenTypes = [(changes[0] ?? reads[0])?.type ?? ''];
-  const send = (changes: readonly EncodedChange[], sent: Omit<TransactionRun, 'partitionKey'>) =>
+  const send = (
+    changes: readonly EncodedChange[],
+    sent: Omit<TransactionRun, 'partitionKey'>,
+    own: Pick<WriteOptions, 'number'> = {},
+  ) =>
     context.write(
       changes,
-      { ...options, writtenTypes, isIndependent: changes.length === 0 },
+      { ...options, ...own, writtenTypes, isIndependent: changes.length === 0 },
       (region, call) =>
         region.transact(changes, { ...call, mutationId, note, run: { partitionKey, ...sent } }),
     );
-  // A region rejects an invalid request before the leader can check its reads, or look for an earlier attempt.
-  // So each rejection is followed by a request with less in it.
+  // A region rejects an invalid request before the leader can check its reads, or look for an earlier
+  // attempt. So each rejection is followed by a request with less in it.
   const requests = [
-    () => send(changes, { reads, result }),
+    () => send(changes, { reads, result }, { number }),
     ...(changes.length > 0 && reads.length > 0 ? [() => send([], { reads, result: '' })] : []),
     ...(changes.length + reads.length > 0 ? [() => send([], { reads: [], result: '' })] : []),
   ];

@@ -13,7 +13,9 @@ import type { SessionContext } from '../session-context.js';
 /** Time for the nearest region to apply the writes of the session. After that, the leader is faster. */
 const catchUpMillis = 250;
 
-/** The reads of one run of a transaction function. An entity is requested once, so all its reads are equal. */
+/**
+ * The reads of one run of a transaction function. An entity is requested once, so all its reads are equal.
+ */
 export class RunReads {
   /** True if the nearest region has served a read. */
   hasLocalRead = false;
@@ -30,7 +32,12 @@ export class RunReads {
     this.isLocal = earlier === undefined;
     // This run may not need them. If it does, it gets their errors.
     for (const [type, entities] of groupBy(earlier ?? [], (entity) => entity.type))
-      void Promise.allSettled(this.read(type, entities.map(({ id }) => id)));
+      void Promise.allSettled(
+        this.read(
+          type,
+          entities.map(({ id }) => id),
+        ),
+      );
   }
 
   /** @returns one read per id */
@@ -38,7 +45,10 @@ export class RunReads {
     const missing = [...new Set(ids)].filter((id) => !this.requested.has(entityKey({ type, id })));
     const reading = this.context.runs.outside(() => this.send(type, missing));
     for (const [index, id] of missing.entries())
-      this.requested.set(entityKey({ type, id }), reading.then((reads) => reads[index] as Read<unknown>));
+      this.requested.set(
+        entityKey({ type, id }),
+        reading.then((reads) => reads[index] as Read<unknown>),
+      );
     return ids.map((id) => this.requested.get(entityKey({ type, id })) as Promise<Read<unknown>>);
   }
 
