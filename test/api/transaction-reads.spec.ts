@@ -43,7 +43,8 @@ function newBank(nearest: 'us' | 'eu' = 'us', timeoutMillis = steady.timeoutMill
   async function fallBehind(): Promise<void> {
     const stale = await readMany('account', [a]);
     await other.account.update(a, one);
-    hooks.local = async (type, ids, options) => (ids[0] === a ? stale : readMany(type, ids, options));
+    hooks.local = async (type, ids, options) =>
+      type === 'account' && ids[0] === a ? stale : readMany(type, ids, options);
   }
   const run = <T>(work: (tx: Tx) => Promise<T>) => session.transact(key, randomUUID(), work);
   return { key, a, b, region, session, other, calls, hooks, fallBehind, run };
