@@ -29,6 +29,16 @@ export const systemClock: Clock = {
   fraction: () => Math.random(),
 };
 
+/**
+ * Returns a function for the milliseconds since now. The monotonic clock can stand still while a machine is
+ * suspended, and the wall clock can be set back. So the longer of their times counts.
+ */
+export function startStopwatch(clock: Clock): () => number {
+  const monotonicMillis = clock.monotonicMillis();
+  const wallMillis = clock.wallMillis();
+  return () => Math.max(clock.monotonicMillis() - monotonicMillis, clock.wallMillis() - wallMillis);
+}
+
 export function sleep(clock: Clock, millis: number, isBackground?: boolean): Promise<void> {
   return new Promise((resolve) => void clock.after(millis, resolve, isBackground));
 }

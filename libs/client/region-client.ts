@@ -12,6 +12,7 @@ import {
   type Network,
 } from './http/timed-connection.js';
 import { createRegionCalls, type RegionCalls } from './region-calls.js';
+import { ConnectionFailed } from './routing/process-failed.js';
 import { readByOwner } from './routing/read-by-owner.js';
 import { StrongTypes } from './routing/strong-types.js';
 import { ShardRouter } from './routing/shard-router.js';
@@ -255,7 +256,11 @@ async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
       if (!(error instanceof NoResponse)) throw error;
       wasSent ||= error.wasSent;
       const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
-      const isInterrupted = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
+      const isInterrupted =
+        error instanceof ConnectionFailed ||
+        code === 'ECONNREFUSED' ||
+        code === 'ECONNRESET' ||
+        isBadGateway(error);
       if (isInterrupted && attempt < processAttemptsMax) continue;
       if (isBadGateway(error))
         error.message +=

@@ -3,6 +3,7 @@ import { problemOf } from '@atoll/api/problem.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { NoResponse, RequestRejected, type AtollError } from './errors.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain, type Failure } from './retry-decision.js';
+import { ConnectionFailed, ProcessFailed } from './routing/process-failed.js';
 
 const lost = new NoResponse('reset', true);
 
@@ -39,6 +40,11 @@ const table: Readonly<Record<string, readonly Step[]>> = {
     [rejection('unavailable'), 'send to ap'],
     [rejection('not_leader'), 'pause, then eu us ap'],
     [lost, 'send to us ap'],
+  ],
+  'retries once in the same region after a connection has failed, even if a process has failed before': [
+    [new ProcessFailed('reset', true), 'send to eu'],
+    [new ConnectionFailed('reset', true), 'send to eu'],
+    [new ConnectionFailed('reset', true), 'send to us ap'],
   ],
   'fails with an error that is not retryable': [[rejection('invalid_value'), 'fail with invalid_value']],
   'fails with such an error of a later region too': [

@@ -1,7 +1,7 @@
 import type { Problem } from '@atoll/api/types.js';
 import { isBadGateway, NoResponse, RequestRejected, type AtollError } from './errors.js';
 import { cutOffLeaderOf } from './routing/leader-detours.js';
-import { ProcessFailed } from './routing/process-failed.js';
+import { ConnectionFailed, ProcessFailed } from './routing/process-failed.js';
 
 /** The failed attempts of one call. Regions are given by their names. */
 export interface Attempts {
@@ -45,11 +45,14 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   const { error, region, regions, down, isBudgetSpent, isPastDeadline } = failure;
   if (error.code === 'overloaded' && (isBudgetSpent || (isOfFullQueue(error) && !failure.waitsForRoom)))
     return { kind: 'fail', error };
-  // The next attempt goes to the configured address of the region, which shows whether the region is down.
-  if (error instanceof ProcessFailed && !isPastDeadline && !down.includes(region))
-    return { kind: 'send', regions: [region], attempts: before };
-
   const attempts = withFailure(before, failure);
+  if (isRetriedInRegion(before, failure))
+    return {
+      kind: 'send',
+      regions: [region],
+      attempts: error instanceof ConnectionFailed ? attempts : before,
+    };
+
   const { failed, rejected, rejection } = attempts;
   const left = regions.filter((one) => !rejected.includes(one));
   // The caller already has an answer, so the call does not wait for a region that is down.
@@ -69,6 +72,18 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   return partition
     ? { kind: 'fail', error: rejection ?? partition }
     : { kind: 'pause', regions: left, attempts: afterPause };
+}
+
+/**
+ * Whether only a process or a connection has failed. The next attempt then opens a connection to the
+ * configured address of the region, which shows whether the region is down.
+ */
+export function isRetriedInRegion(
+  { failed }: Attempts,
+  { error, region, down, isPastDeadline }: Failure,
+): boolean {
+  const isSecond = error instanceof ConnectionFailed && failed.some((attempt) => attempt.region === region);
+  return error instanceof ProcessFailed && !isSecond && !isPastDeadline && !down.includes(region);
 }
 
 /**

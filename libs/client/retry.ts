@@ -1,7 +1,7 @@
 import { sleep, systemClock, type Clock } from './clock.js';
 import { NoResponse, RequestRejected, type AtollError } from './errors.js';
 import { cutOffLeaderOf } from './routing/leader-detours.js';
-import { decideRetry, noAttempts, type Failure } from './retry-decision.js';
+import { decideRetry, isRetriedInRegion, noAttempts, type Failure } from './retry-decision.js';
 
 /** The regions that can get the attempts of a call. */
 interface RegionChoice {
@@ -16,7 +16,9 @@ export interface RetryOptions {
    * An attempt that fails after this time is the last. Default 30 s: longer than a region takes to restart.
    */
   readonly timeoutMillis?: number | undefined;
-  /** Whether the caller handles an error that could pass. */
+  /**
+   * Whether the caller handles an error that could pass. A `ProcessFailed` is still retried in its region.
+   */
   readonly isFinal?: ((error: AtollError) => boolean) | undefined;
   /** A full queue does not end the call. For calls that complete or undo earlier work, such as a refund. */
   readonly waitsForRoom?: boolean | undefined;
@@ -83,9 +85,8 @@ export async function retryCall<T>(
       return await send({ region, isFirst: tries === 1, deadline });
     } catch (thrown) {
       const { error } = classifyFailure(thrown);
-      if (isFinal?.(error) === true) throw error;
       const isPastDeadline = clock.monotonicMillis() > deadline;
-      const decision = decideRetry(next.attempts, {
+      const failure = {
         error,
         region,
         regions,
@@ -94,7 +95,9 @@ export async function retryCall<T>(
         waitsForLeader: clock.monotonicMillis() < leaderDeadline,
         waitsForRoom: waitsForRoom || choice === noChoice,
         ...choice.health(),
-      });
+      };
+      if (!isRetriedInRegion(next.attempts, failure) && isFinal?.(error) === true) throw error;
+      const decision = decideRetry(next.attempts, failure);
       tried.add(region);
       if (decision.kind === 'fail') {
         if (decision.error instanceof NoResponse && tried.size > 1)

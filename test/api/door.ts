@@ -51,8 +51,21 @@ export class Door {
   }
 
   /** New connections work, as at a load balancer with one process that hangs. */
-  stallOpenConnections(): void {
-    for (const socket of this.sockets) socket.removeAllListeners('data');
+  stallOpenConnections(onDropped?: (bytes: number) => void): void {
+    for (const socket of this.sockets)
+      socket.removeAllListeners('data').on('data', (data) => onDropped?.(data.length));
+  }
+
+  /** As a NAT that has forgotten the open connections: the client notices nothing until it sends. */
+  resetOpenConnectionsOnUse(): void {
+    this.stallOpenConnections();
+    for (const socket of this.sockets) socket.once('data', () => socket.resetAndDestroy());
+  }
+
+  /** Until `open`. */
+  refuseNewConnections(): void {
+    this.server?.close();
+    this.server = undefined;
   }
 
   breakConnections(): void {

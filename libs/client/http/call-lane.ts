@@ -343,7 +343,9 @@ export class CallLane {
           this.fail(
             entry,
             error instanceof NoResponse
-              ? new NoResponse(error.message, error.wasSent, { cause: error.cause })
+              ? new (error.constructor as typeof NoResponse)(error.message, error.wasSent, {
+                  cause: error.cause,
+                })
               : error,
           );
       },

@@ -4,14 +4,12 @@
  */
 export const distantHealthMillisMax = 2_000;
 
-/** TCP, TLS and the request take up to four round trips. One more is the margin. */
-const roundTripsMax = 5;
 const marginFactor = 1.5;
 
 /**
  * The time limit of the health requests to one address. Each opens a connection, so under a fixed limit a
- * distant region would always count as down. The fastest response shows the distance. Slower ones show load,
- * which must not delay a failover.
+ * distant region would always count as down. The fastest response on a new connection shows the time of the
+ * handshakes. Slower ones show load, which must not delay a failover.
  */
 export class HealthTimeout {
   private neededMillis = Infinity;
@@ -20,9 +18,9 @@ export class HealthTimeout {
     return this.neededMillis !== Infinity;
   }
 
-  noteResponse(millis: number, wasConnected: boolean): void {
-    const neededMillis = Math.ceil(millis * (wasConnected ? roundTripsMax : marginFactor));
-    this.neededMillis = Math.min(this.neededMillis, neededMillis, distantHealthMillisMax);
+  /** @param millis from the start of a request that has opened its connection */
+  noteResponse(millis: number): void {
+    this.neededMillis = Math.min(this.neededMillis, Math.ceil(millis * marginFactor), distantHealthMillisMax);
   }
 
   atLeast(millis: number): number {

@@ -12,7 +12,9 @@ import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls
 import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-names.js';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { notSent } from '../api-call.js';
+import { startStopwatch, systemClock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
+import { ConnectionFailed } from '../routing/process-failed.js';
 import { withoutHttpSpan } from '../tracing.js';
 
 /** One request over an `HttpConnection`. */
@@ -36,7 +38,10 @@ export interface HttpRequest {
    * @param wasConnected the request did not have to open its socket
    */
   onResponse(response: HttpStream, wasConnected: boolean): void;
-  /** @param error NoResponse, or RequestRejected if another region has responded */
+  /**
+   * @param error NoResponse, which is a ConnectionFailed if the socket had served an earlier request; or
+   *   RequestRejected if another region has responded
+   */
   onError(error: Error): void;
 }
 
@@ -107,6 +112,13 @@ export interface ProcessTarget {
 /** The HTTP status of `wrong_region`. */
 export const misdirectedStatus = 421;
 
+/**
+ * A NAT or a firewall forgets an idle connection, and then resets it or drops its packets. So a socket is not
+ * used again after this time. It counts from the start of the last request, because the process may have been
+ * frozen before it read the response.
+ */
+export const idleMillisMax = 4_000;
+
 /** The timeouts have room for an upload that is shorter than this on the slowest link. */
 const uploadMillisMin = 1_000;
 
@@ -124,13 +136,24 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
   const secure = base.protocol === 'https:';
   // Without a limit, so that no call waits behind a slow one. Region clients limit their requests: see
   // `call-queue.ts`.
-  const pool = { keepAlive: true };
+  const pool = { keepAlive: true, scheduling: 'lifo' } as const;
   const agent = secure
     ? new TlsAgent({ ...pool, ...(target && certifiedAs(hostOf(named))) })
     : new Agent(pool);
   const start = (options: RequestOptions) =>
     withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
   const inProgress = new Set<ClientRequest>();
+  const idleMillisOf = new WeakMap<Socket, () => number>();
+
+  /** The agent takes the last of its free sockets. A timer would not do: a frozen process runs none. */
+  const closeIdleSockets = (keptMillis = -Infinity): void => {
+    for (const sockets of Object.values(agent.freeSockets)) {
+      const kept = sockets?.findLastIndex(
+        (socket) => !socket.destroyed && (idleMillisOf.get(socket)?.() ?? 0) <= keptMillis,
+      );
+      for (const socket of sockets?.slice((kept ?? -1) + 1) ?? []) socket.destroy();
+    }
+  };
 
   const send = (request: HttpRequest): PendingRequest => {
     const { kind, json, token, signal } = request;
@@ -147,6 +170,8 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     };
     checkHeaders(headers);
     const resolver = createRequestResolver(request.lookupMillis);
+    closeIdleSockets(idleMillisMax);
+    const idleMillis = startStopwatch(systemClock);
     const outgoing = start({
       agent: kind === 'call' ? agent : false,
       host,
@@ -169,7 +194,11 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
         code !== 'EHOSTUNREACH';
       const message = signal?.aborted === true ? (signal.reason as Error).message : describeFailure(error);
       const cause = resolver.isWaiting() ? `: the host name ${host} has not resolved yet` : '';
-      request.onError(new NoResponse(`${name}: ${message}${cause}`, wasSent, { cause: error }));
+      const hasLostSocket = outgoing.reusedSocket && inProgress.has(outgoing) && signal?.aborted !== true;
+      // The other sockets have probably had the same fate, and the retry needs one that works.
+      if (hasLostSocket) closeIdleSockets();
+      const Failure = hasLostSocket ? ConnectionFailed : NoResponse;
+      request.onError(new Failure(`${name}: ${message}${cause}`, wasSent, { cause: error }));
     };
     // A process that hangs sends no `100 Continue`. The body does not wait for that.
     outgoing.once('continue', () => request.onUpload(uploadMillis));
@@ -179,6 +208,7 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     let wasConnected = false;
     outgoing.once('socket', (socket) => {
       wasConnected = !socket.connecting;
+      idleMillisOf.set(socket, idleMillis);
       // Node removes its own listener when a response has arrived completely, also if the request was just
       // destroyed with an error.
       if (!outgoing.reusedSocket) socket.on('error', ignoreError);
@@ -202,11 +232,10 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
 
   return {
     send,
-    closeIdleSockets() {
-      for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
-    },
+    closeIdleSockets,
     close() {
       for (const outgoing of inProgress) outgoing.destroy(new Error('the connection was closed'));
+      inProgress.clear();
       agent.destroy();
     },
   };

@@ -3,6 +3,7 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from '../api-call.js';
 import { systemClock, type Clock } from '../clock.js';
 import { NoResponse } from '../errors.js';
+import { ConnectionFailed } from '../routing/process-failed.js';
 import { HangDetector, lateHealthMillisMax } from './hang-detector.js';
 import { HealthTimeout } from './health-timeout.js';
 import {
@@ -119,7 +120,7 @@ export function connectTimed(
           cancel();
           // A load balancer that responds by itself may be nearer than the region.
           if ('atoll-region' in response.headers) {
-            healthTimeout.noteResponse(clock.monotonicMillis() - request.beganMillis, wasConnected);
+            if (!wasConnected) healthTimeout.noteResponse(clock.monotonicMillis() - request.beganMillis);
             if (kind === 'health') hangDetector.noteResponse(request);
           }
           if (isAbandoned) response.destroy();
@@ -190,7 +191,9 @@ export function connectTimed(
         const text = await readAll(response, call);
         return { status: response.statusCode ?? 0, headers: response.headers, text };
       } catch (error) {
-        throw new NoResponse(`${name}: ${(error as Error).message}`, true, { cause: error });
+        const { code, message } = error as NodeJS.ErrnoException;
+        const Failure = code === 'ECONNRESET' && !call.signal?.aborted ? ConnectionFailed : NoResponse;
+        throw new Failure(`${name}: ${message}`, true, { cause: error });
       }
     },
     close: () => connection.close(),

@@ -1,7 +1,7 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { Clock } from '../clock.js';
+import { startStopwatch, type Clock } from '../clock.js';
 import { AtollError } from '../errors.js';
-import type { ProcessTarget } from '../http/http-connection.js';
+import { idleMillisMax, type ProcessTarget } from '../http/http-connection.js';
 import type { HttpResponse, TimedConnection } from '../http/timed-connection.js';
 import { showsRegionDown } from '../retry-decision.js';
 import { backoffMillis, classifyFailure } from '../retry.js';
@@ -35,17 +35,20 @@ export interface DirectProcessOptions {
  *                     a probe without the token returns the id of the process
  *   unverified ──────────────────────────────────────────────────────────────▶ verified
  *              ◀──────────────────────────────────────────────────────────────
- *                a call or a probe fails, or the connection of the probes ends
+ *                a call or a probe fails, or the connection of the probes ends or is too old
  * ```
  *
  * Only a verified process gets calls, and with them the token. The connection of the probes stays open: its
- * end shows that another program may have the address now.
+ * end shows that another program may have the address now. The end of an idle connection can get lost, so the
+ * probes are repeated while there are calls.
  */
 export class DirectProcess {
   private readonly calls: TimedConnection;
   private readonly probes: TimedConnection;
   private state: 'unverified' | 'verified' | 'retired' = 'unverified';
   private isProbing = false;
+  /** The time since the start of the last probe that has ended. */
+  private probedMillisAgo = (): number => Infinity;
   /** The number of failures since the last call that was served. */
   private failures = 0;
   private nextProbeMillis = -Infinity;
@@ -63,7 +66,7 @@ export class DirectProcess {
 
   /** Whether the process may get a call now. If not, it is probed in the background. */
   isUsable(): boolean {
-    if (this.state === 'unverified') this.probe();
+    if (this.state === 'unverified' || this.probedMillisAgo() > idleMillisMax / 2) this.probe();
     return this.state === 'verified';
   }
 
@@ -101,10 +104,13 @@ export class DirectProcess {
    * Checks that the address still leads to the process. That also keeps the connection of the probes open.
    */
   probe(): void {
+    if (this.state === 'verified' && this.probedMillisAgo() > idleMillisMax) this.state = 'unverified';
     if (this.isProbing || this.options.clock.monotonicMillis() < this.nextProbeMillis) return;
     this.isProbing = true;
+    const millisAgo = startStopwatch(this.options.clock);
     void this.isAtAddress().then((isThere) => {
       this.isProbing = false;
+      this.probedMillisAgo = millisAgo;
       this.hasResponded ||= isThere;
       if (this.state === 'retired') return;
       this.state = isThere ? 'verified' : 'unverified';

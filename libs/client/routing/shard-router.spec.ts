@@ -86,6 +86,32 @@ describe('a client that is given the address of a process', () => {
     expect(owner.requests.slice(before).map(({ url }) => url)).not.toContain('/v1/entities/cart/1');
   });
 
+  it('verifies a process again before it gets the token, if the last probe is old', async () => {
+    let respond = asProcess('owner');
+    const owner = await serve((request, response) => respond(request, response));
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    const before = owner.requests.length;
+    respond = asProcess('other');
+    vi.setSystemTime(Date.now() + 5_000);
+    onTestFinished(() => void vi.useRealTimers());
+    while (owner.requests.length === before) expect(await read()).toBe('loadBalancer');
+    expect(owner.requests[before]?.headers).not.toHaveProperty('authorization');
+    respond = asProcess('owner');
+    await expect.poll(read).toBe('owner');
+  });
+
+  it('keeps a process verified while it gets calls', async () => {
+    const owner = await serve(asProcess('owner'));
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    onTestFinished(() => void vi.useRealTimers());
+    for (let round = 0; round < 3; round += 1) {
+      vi.setSystemTime(Date.now() + 2_500);
+      for (let reads = 0; reads < 3; reads += 1) expect(await read()).toBe('owner');
+    }
+  });
+
   it('does not wait for an address that never responds', async () => {
     const silent = await serve();
     const { read } = await clientOf(silent.address);

@@ -7,6 +7,7 @@ import { messageOf } from '@atoll/core/errors.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError } from '../../errors.js';
 import type { Failover } from '../../failover.js';
+import { retryCall } from '../../retry.js';
 
 /**
  * Regions reject a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps
@@ -63,7 +64,8 @@ export async function findWrite(
       const abort = new AbortController();
       const cancel = failover.clock.after(lookupMillis, () => abort.abort());
       try {
-        return await region.writeStatus(mutationId, { signal: abort.signal });
+        const lookUp = () => region.writeStatus(mutationId, { signal: abort.signal });
+        return await retryCall(lookUp, { isFinal: () => true, clock: failover.clock });
       } catch (error) {
         if (!(error instanceof AtollError)) throw error;
         if (error.code === 'write_not_found') return undefined;
