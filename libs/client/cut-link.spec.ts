@@ -201,7 +201,10 @@ describe.each(Object.entries(cuts))('5 s after the link between eu and us is cut
     for (const [name, call] of Object.entries(strongCalls)) {
       await deployment.promptly(call(deployment.client().session()));
       const responses = deployment.take();
-      expect(new Set(responses.slice(1)), name).toEqual(new Set(['ap ok']));
+      // The first run of a function reads in eu, which has missed the earlier writes.
+      const staleRun = name.includes('function') ? ['eu ok', 'eu not_leader', 'ap precondition_failed'] : [];
+      expect(responses.slice(0, staleRun.length), name).toEqual(staleRun);
+      expect(new Set(responses.slice(staleRun.length || 1)), name).toEqual(new Set(['ap ok']));
     }
     expect(epochsOf(deployment.world)).toEqual(epochs);
   });
@@ -505,4 +508,43 @@ describe.each([
 
   it('no call fails in a region that had lost the leader before', async () =>
     callDuringElection(await afterCut()));
+});
+
+describe('a transaction function whose nearest region has missed a write', () => {
+  const isolate = ({ links }: MemoryWorld) => links.isolate('eu', ['us', 'ap']);
+
+  /** @returns what each run has read */
+  async function countEdit(deployment: Deployment, session: Session<Schema>): Promise<readonly number[]> {
+    const reads: number[] = [];
+    const result = session.transact('u', 'count', async (tx) => {
+      const edits = (await tx.user.read('u:1')).value?.edits ?? 0;
+      reads.push(edits);
+      if (edits === 0) throw new Error('decided from a stale read');
+      tx.user.update('u:1', { edits: { increment: 1 } });
+      return edits;
+    });
+    expect(await deployment.world.run(result)).toBe(1);
+    const [user] = await deployment.world.run(readStrongly(deployment.client(['us']).session()));
+    expect(user?.value?.edits).toBe(2);
+    return reads;
+  }
+
+  it('succeeds in its second run while that region is behind', async () => {
+    const deployment = await Deployment.ledByUs();
+    isolate(deployment.world);
+    await deployment.promptly(edit(deployment.client(['us']).session()));
+    deployment.world.links.healAll();
+    expect(await countEdit(deployment, deployment.client(['eu']).session())).toEqual([0, 1]);
+  });
+
+  it.each([
+    ['a new session', false, [0, 1]],
+    ['the session of that write', true, [1]],
+  ])('succeeds in %s while that region is cut off from the leader', async (_, hasToken, reads) => {
+    const deployment = await afterCut();
+    const writer = deployment.client(['us']).session();
+    await deployment.promptly(edit(writer));
+    const session = deployment.client().session(hasToken ? { token: writer.token } : {});
+    expect(await countEdit(deployment, session)).toEqual(reads);
+  });
 });

@@ -111,6 +111,29 @@ describe('a first run that reads stale data', { timeout: 60_000 }, () => {
     expect(result).toBe('fresh');
   });
 
+  it('does not give the caller a rejection that follows an attempt without a response', async () => {
+    const { a, region, fallBehind, run } = newBank();
+    await fallBehind();
+    const { transact } = region;
+    region.transact = () => {
+      region.transact = transact;
+      return Promise.reject(new NoResponse('lost', true));
+    };
+    const result = await run(async (tx) =>
+      (await tx.account.read(a)).value ? 'fresh' : tx.account.update('elsewhere:a', one),
+    );
+    expect(result).toBe('fresh');
+  });
+
+  it('does not make the next run depend on another partition', async () => {
+    const { a, calls, fallBehind, run } = newBank();
+    await fallBehind();
+    await run(
+      async (tx) => void ((await tx.account.read(a)).value ?? (await tx.account.read('elsewhere:a'))),
+    );
+    expect(calls.filter((call) => call.startsWith('strong'))).toEqual(['strong 1 account']);
+  });
+
   it('is followed by a run whose reads are all requested at once', async () => {
     const { key, a, b, calls, hooks, fallBehind, run } = newBank();
     await fallBehind();

@@ -238,6 +238,15 @@ export const mutants = [
   },
   {
     rule: '\u00a78',
+    name: 'the rejection of a transaction function reaches the caller without a check of its reads',
+    file: 'libs/client/session/transactions/commit-runs.ts',
+    find: "[() => send([], { reads, result: '' })]",
+    replace: "[() => send([], { reads: [], result: '' })]",
+    spec: 'test/api/transaction-reads.spec.ts',
+    test: 'does not give the caller a write to another partition',
+  },
+  {
+    rule: '\u00a78',
     name: 'a deposed leader confirms the reads of a transaction function',
     file: 'libs/engine/consensus/strong-commands.ts',
     find: '!outcome.replayed) {\n      await this.confirmEpoch(state, epoch, deadlineMillis);',

@@ -12,7 +12,7 @@
  * anything else. So no outcome of a run reaches the caller unless the leader has found no earlier attempt,
  * and no read that has changed. That includes a rejection of the commit, which is then checked like an error.
  */
-import type { TransactionResult, TransactionRun } from '@atoll/api/types.js';
+import type { EntityRef, TransactionResult, TransactionRun } from '@atoll/api/types.js';
 import { isPathOfRead } from '@atoll/core/sessions/conditions.js';
 import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
@@ -31,8 +31,12 @@ interface Runs {
   readonly partitionKey: string;
   readonly mutationId: string;
   readonly options: WriteOptions & { readonly note?: string | undefined };
-  /** If it throws, the transaction ends without a check. */
-  readonly run: (earlier: Run | undefined) => Promise<Run>;
+  /**
+   * If it throws, the transaction ends without a check.
+   *
+   * @param likelyReads what this run will probably read; `undefined` in the first run
+   */
+  readonly run: (likelyReads: readonly EntityRef[] | undefined) => Promise<Run>;
   /** Whether a new run can succeed after `precondition_failed` at this path. Default: only for a read. */
   readonly isConflictAt?: (path: string) => boolean;
 }
@@ -44,14 +48,17 @@ interface Runs {
 export async function commitRuns(context: SessionContext, runs: Runs): Promise<string | undefined> {
   const { clock, timeoutMillis } = context.failover;
   let deadlineMillis = clock.monotonicMillis() + timeoutMillis;
-  for (let count = 1, run: Run | undefined; ; count += 1) {
-    run = await runs.run(run);
+  let likelyReads: readonly EntityRef[] | undefined;
+  for (let count = 1; ; count += 1) {
+    const run = await runs.run(likelyReads);
     const response = await sendRun(context, runs, run);
     if (!(response instanceof AtollError)) {
       if (response.replayed) return response.result;
       if ('error' in run) throw run.error;
       return run.result;
     }
+    // Rejected reads can be of another shard, whose failure would fail the reads that are sent with them.
+    likelyReads = rejectionOf(response)?.code === 'precondition_failed' ? run.reads : [];
     // A region that is behind must not use up the time for conflicts with other requests.
     if (run.hasLocalRead) deadlineMillis = clock.monotonicMillis() + timeoutMillis;
     else if (clock.monotonicMillis() > deadlineMillis) {
@@ -104,19 +111,26 @@ async function sendRun(
       if (!(error instanceof AtollError)) throw error;
       if (isConflict(error, isConflictAt)) return error;
       // A session gets `session_lost_writes` only once.
-      if (error.retryable || error.code === 'session_lost_writes') throw error;
+      if (error.code === 'session_lost_writes') throw error;
+      const mayBeFromStaleRead = run.hasLocalRead && rejectionOf(error)?.retryable === false;
+      // After an unknown outcome, the error of the check must not suggest that nothing was stored.
+      if (error.retryable && !mayBeFromStaleRead) throw rejection?.retryable ? rejection : error;
       rejection ??= error;
     }
   }
   throw rejection as AtollError;
 }
 
+/** An attempt without a response turns a later rejection into the `cause` of an unknown outcome. */
+function rejectionOf(error: AtollError): RequestRejected | undefined {
+  return [error.cause, error].find((candidate) => candidate instanceof RequestRejected);
+}
+
 /**
- * An attempt without a response turns a later rejection into the `cause` of an unknown outcome. A conflict
- * still calls for a new run: that attempt has the same reads, and the new run has the same mutation id.
+ * A conflict calls for a new run even if the outcome of an attempt is unknown: that attempt has the same
+ * reads, and the new run has the same mutation id.
  */
 function isConflict(error: AtollError, isConflictAt: (path: string) => boolean): boolean {
-  const rejection = error.cause instanceof RequestRejected ? error.cause : error;
-  if (!(rejection instanceof RequestRejected) || rejection.code !== 'precondition_failed') return false;
-  return isConflictAt(rejection.problem.errors[0]?.path ?? '');
+  const rejection = rejectionOf(error);
+  return rejection?.code === 'precondition_failed' && isConflictAt(rejection.problem.errors[0]?.path ?? '');
 }

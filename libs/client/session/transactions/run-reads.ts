@@ -23,15 +23,15 @@ export class RunReads {
   /** By `entityKey`. */
   private readonly requested = new Map<string, Promise<Read<unknown>>>();
 
-  /** @param earlier the reads of the run before this one; `undefined` in the first run */
+  /** @param likelyReads are requested at once; `undefined` in the first run */
   constructor(
     private readonly context: SessionContext,
     private readonly maxWaitMillis: number | undefined,
-    earlier: readonly EntityRef[] | undefined,
+    likelyReads: readonly EntityRef[] | undefined,
   ) {
-    this.isLocal = earlier === undefined;
+    this.isLocal = likelyReads === undefined;
     // This run may not need them. If it does, it gets their errors.
-    for (const [type, entities] of groupBy(earlier ?? [], (entity) => entity.type))
+    for (const [type, entities] of groupBy(likelyReads ?? [], (entity) => entity.type))
       void Promise.allSettled(
         this.read(
           type,
