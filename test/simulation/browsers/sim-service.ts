@@ -39,6 +39,8 @@ interface Surroundings {
   readonly world: SimWorld;
   readonly random: SeededRandom;
   readonly faults: ServiceFaults;
+  /** Gets each response that reaches the client, with the level of its request. */
+  readonly onResponse?: (region: string, consistency: string | undefined, error?: RequestRejected) => void;
 }
 
 /** The real service for browsers and the real client, on the processes of the simulation. */
@@ -229,7 +231,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     }: Partial<Options> = {},
     operation: (api: Controllers, request: RequestContext, process: SimProcess) => Promise<{ body: unknown }>,
   ): Promise<Body> {
-    const { world, random, faults } = this.surroundings;
+    const { world, random, faults, onResponse } = this.surroundings;
     const { region } = this;
     if (faults.hasCrashed)
       throw new AtollError('unavailable', 'the service has crashed', { retryable: true });
@@ -262,8 +264,11 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     if (response instanceof OperatingError) {
       const problem = problemOf(response, { requestId: '', region });
       world.observer.textReceived(JSON.stringify(problem));
-      throw new RequestRejected(problem as never);
+      const error = new RequestRejected(problem as never);
+      onResponse?.(region, consistency, error);
+      throw error;
     }
+    onResponse?.(region, consistency);
     const text = JSON.stringify(response.body);
     world.observer.textReceived(text);
     return JSON.parse(text, (key, value: unknown) =>

@@ -3,10 +3,13 @@
  * attempts of one request race in different regions.
  *
  * A function reads some of five shifts. If more than one of them exists, it deletes one. Otherwise it creates
- * or rewrites others, or throws. So two functions often write what the other has only read (write skew), and
- * a retry decides differently from its first attempt.
+ * or rewrites others, throws, or makes a write that a region rejects. So two functions often write what the
+ * other has only read (write skew), and a retry decides differently from its first attempt.
+ *
+ * A first run reads in the nearest region, which can be behind, restored, or cut off from the leader. Each
+ * result and each error that reaches a caller must still fit the order of the commits.
  */
-import { AtollError, type AtollClient, type Transaction } from '@atoll/client';
+import { AtollError, type RequestRejected, type AtollClient, type Transaction } from '@atoll/client';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { dotKey } from '@atoll/core/clocks/dot.js';
 import { compareEpochs, parseEpoch } from '@atoll/core/consensus/epoch.js';
@@ -29,12 +32,16 @@ interface Run {
   readonly request: number;
   readonly reads: Holders;
   readonly writes: Holders;
+  /** `rejection by a region`: its write is invalid, so it is rejected before the leader checks the reads. */
+  readonly ending: 'result' | 'error' | 'rejection by a region';
 }
 
 /** A call that has returned the number of a run, or has thrown its rejection. */
 interface Outcome {
   readonly request: number;
   readonly run: number;
+  /** The first run of the call, if it has read in the nearest region. */
+  readonly localRun: number | undefined;
   readonly invokedMillis: number;
   readonly completedMillis: number;
 }
@@ -43,8 +50,14 @@ interface Request {
   readonly number: number;
   readonly key: string;
   readonly ids: readonly string[];
-  readonly kind: 'swap' | 'leave' | 'look';
+  readonly kind: 'swap' | 'leave' | 'stray' | 'look';
 }
+
+/** How a run ends if at most one of its shifts exists. Default: with a result. */
+const endingsWithoutSpare: Partial<Record<Request['kind'], Run['ending']>> = {
+  leave: 'error',
+  stray: 'rejection by a region',
+};
 
 class Rejected extends Error {
   constructor(readonly run: number) {
@@ -55,6 +68,8 @@ class Rejected extends Error {
 export class TransactionFunctions {
   private readonly runs: Run[] = [];
   private readonly outcomes: Outcome[] = [];
+  /** Of the session of the last call that had an outcome. */
+  private token: string | undefined;
 
   constructor(
     private readonly world: SimWorld,
@@ -74,7 +89,7 @@ export class TransactionFunctions {
       number,
       key: world.mutationId(random.pick(world.regions)),
       ids: [...new Set(Array.from({ length: 3 }, () => random.pick(ids)))],
-      kind: random.pick(['swap', 'swap', 'swap', 'leave', 'look'] as const),
+      kind: random.pick(['swap', 'swap', 'swap', 'leave', 'stray', 'look'] as const),
     };
     for (let attempt = 1; attempt <= 3; attempt += 1) {
       const isRace = random.chance(0.3);
@@ -91,18 +106,40 @@ export class TransactionFunctions {
     const { world, random } = this;
     const faults: ServiceFaults = { unreachable: new Set(), responseLoss: 0.08, keyAgeMillis: 0 };
     if (random.chance(0.2)) world.clock.after(random.between(0, 300), () => (faults.hasCrashed = true));
-    const client = createSimClient(
-      { world, random, faults },
-      random.pick(world.regions),
-    ) as AtollClient<Atoll>;
-    const session = client.session({ request: { key: request.key, user: request.number, content: null } });
+    const nearest = this.pickNearest();
+    /** The regions that have served a read without the leader. */
+    const readIn = new Set<string>();
+    const situations = new Set<string>();
+    const onResponse = (region: string, consistency: string | undefined, error?: RequestRejected): void => {
+      if (error?.code === 'not_leader' && readIn.has(region))
+        situations.add('transaction read in a region that is cut off from the leader');
+      if (error || (consistency !== 'session' && consistency !== 'eventual')) return;
+      readIn.add(region);
+      if (this.isRestored(region)) situations.add('transaction read in a restored region');
+    };
+    const client = createSimClient({ world, random, faults, onResponse }, nearest) as AtollClient<Atoll>;
+    const session = client.session({
+      request: { key: request.key, user: request.number, content: null },
+      token: random.chance(0.3) ? this.token : undefined,
+    });
     const invokedMillis = world.now;
     const own: number[] = [];
     let run: number;
     try {
       run = await session.transact(partitionKey, 'shifts', (tx) => this.decide(tx, request, own));
     } catch (error) {
-      if (error instanceof AtollError) {
+      if (error instanceof Rejected) {
+        world.tally('transaction rejected');
+        run = error.run;
+      } else if (!(error instanceof AtollError)) throw error;
+      else if (error.code === 'cross_partition') {
+        run = own.at(-1)!;
+        check(
+          this.runs[run]!.ending === 'rejection by a region',
+          `§8: request ${request.number} got the rejection of an earlier run`,
+        );
+        world.tally('transaction rejected by a region');
+      } else {
         // Only in the simulation do the records of commands outlast their events.
         check(
           error.code !== 'result_erased' || !!world.shape.compactsEvents,
@@ -111,13 +148,23 @@ export class TransactionFunctions {
         world.tally(`transaction: ${faults.hasCrashed ? 'crash' : error.code}`);
         return false;
       }
-      if (!(error instanceof Rejected)) throw error;
-      world.tally('transaction rejected');
-      run = error.run;
     }
-    this.outcomes.push({ request: request.number, run, invokedMillis, completedMillis: world.now });
+    const localRun = readIn.size > 0 ? own[0] : undefined;
+    this.outcomes.push({ request: request.number, run, localRun, invokedMillis, completedMillis: world.now });
+    this.token = session.token;
+    for (const situation of situations) world.tally(situation);
     this.tallyRuns(own, run);
     return true;
+  }
+
+  /** Prefers a restored region, because few runs have one. */
+  private pickNearest(): string {
+    const { regions } = this.world;
+    return this.random.pick([...regions, ...regions.filter((region) => this.isRestored(region))]);
+  }
+
+  private isRestored(region: string): boolean {
+    return this.world.restored.has(this.world.database(region).memory);
   }
 
   /** @param own gets the number of the run */
@@ -128,17 +175,19 @@ export class TransactionFunctions {
     for (const id of request.ids)
       reads.set(id, ((await shifts.read(id)).value?.['holder'] as number) ?? null);
     const writes = new Map<string, number | null>();
-    const number = this.runs.push({ request: request.number, reads, writes }) - 1;
-    own.push(number);
-    if (request.kind === 'look') return number;
     const [first, ...others] = request.ids.filter((id) => reads.get(id) !== null);
+    const ending = (others.length === 0 && endingsWithoutSpare[request.kind]) || 'result';
+    const number = this.runs.push({ request: request.number, reads, writes, ending }) - 1;
+    own.push(number);
+    if (ending === 'error') throw new Rejected(number);
+    if (ending === 'rejection by a region') shifts.update('elsewhere:a', { holder: number });
+    if (ending !== 'result' || request.kind === 'look') return number;
     const options = { metadata: { run: String(number) } };
     if (first !== undefined && others.length > 0) {
       writes.set(first, null);
       shifts.delete(first, options);
       return number;
     }
-    if (request.kind === 'leave') throw new Rejected(number);
     for (const id of request.ids.slice(0, 2)) {
       writes.set(id, number);
       shifts.update(id, { holder: number }, options);
@@ -190,13 +239,18 @@ export class TransactionFunctions {
     }
 
     const withWrites = outcomes.filter(({ run }) => runs[run]!.writes.size > 0);
-    for (const { request, run, invokedMillis } of outcomes) {
+    for (const { request, run, localRun, invokedMillis } of outcomes) {
       const own = commitOfRequest.get(request);
       const acknowledged = withWrites.filter(({ completedMillis }) => completedMillis < invokedMillis);
       const earliest = Math.max(
         0,
         ...acknowledged.map((one) => (commitOfRequest.get(one.request) ?? -1) + 1),
       );
+      const local = runs[localRun ?? -1];
+      if (local && !states.slice(earliest).some((state) => matches(local.reads, state))) {
+        world.tally('transaction read in a region that is behind');
+        if (local.writes.size === 0) world.tally(`transaction hid a stale ${local.ending}`);
+      }
       if (runs[run]!.writes.size > 0) {
         check(
           groups[own ?? -1]?.[0] === run,

@@ -97,6 +97,8 @@ export class SimWorld {
   readonly trace: string[] = [];
   /** How often each situation occurred. */
   readonly situations = new Map<string, number>();
+  /** The databases that come from a backup. */
+  readonly restored = new WeakSet<MemoryDatabase>();
   failure: Error | undefined;
   /** Probability that a cluster loses or duplicates a record. */
   recordLoss = 0;
@@ -284,6 +286,7 @@ export class SimWorld {
     database.memory =
       snapshot ??
       MemoryDatabase.created({ ...before.identity, actor: database.newActor(), nowMillis: before.nowMillis });
+    if (snapshot) this.restored.add(snapshot);
     if (snapshot) snapshot.serverStart = Math.max(snapshot.serverStart, before.serverStart) + 1;
     this.note(
       `${region} has ${snapshot ? 'a restored' : 'an empty'} database, ${database.memory.identity.actor}`,
