@@ -19,6 +19,7 @@ import { overloadBenchmark } from './benchmarks/overload.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
+import { transactionsBenchmark } from './benchmarks/transactions.js';
 import { writeBenchmark } from './benchmarks/write.js';
 import { growthBenchmark } from './growth/growth.js';
 import { latencyBenchmark } from './latency/latency.js';
@@ -37,6 +38,7 @@ const benchmarks: readonly Benchmark[] = [
   ordinaryLoadBenchmark,
   requestsBenchmark,
   indexesBenchmark,
+  transactionsBenchmark,
   catchUpBenchmark,
   sizingBenchmark,
   overloadBenchmark,

@@ -32,6 +32,7 @@ const allNames = [
   'ordinary-load',
   'requests',
   'indexes',
+  'transactions',
   'catch-up',
   'sizing',
   'overload',
