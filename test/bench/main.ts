@@ -230,10 +230,10 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
   const began = new Date();
   const loadBefore = loadAverage();
   const machine = describeMachine();
-  const servers = await openServers(options.stack, progress);
+  const scale: Scale = options.smoke ? 'smoke' : 'full';
+  const servers = await openServers(options.stack, progress, scale);
   const results: NamedResult[] = [];
   try {
-    const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
     const { driver, profile: profileDirectory, soak, growth, catchUp, ordinaryLoad, overload } = options;
     for (const { name, run, allowsOtherWork = false } of benchmarks.filter(

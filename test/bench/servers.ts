@@ -9,6 +9,7 @@ import {
   type StackRegion,
 } from '@atoll/devstack/stack.js';
 import { freePort } from '../api/free-port.js';
+import type { Scale } from './benchmark.js';
 import { treeCpuMicros } from './machine.js';
 
 /** Postgres and Kafka of three regions, for all benchmarks of a run. */
@@ -41,22 +42,51 @@ interface ServerUsage {
   readonly walBytes: number;
 }
 
-/** Attaches to a running development stack with at least three regions, or starts one without link delays. */
+/**
+ * Attaches to a running development stack with at least three regions, or starts one without link delays.
+ *
+ * @param scale a smoke run does not wait for spare WAL files
+ */
 export async function openServers(
   descriptor: StackDescriptor | undefined,
   progress: (step: string) => void,
+  scale: Scale = 'smoke',
 ): Promise<BenchServers> {
   if (descriptor !== undefined) return serversOf(attachStack(descriptor), () => Promise.resolve());
   const stack = await startStack({
     regions: ['near', 'far', 'third'],
     portBase: 0,
     latency: 'none',
-    // With a small buffer, every slice would first write out the pages of the previous one.
-    postgresSettings: { shared_buffers: '1GB', max_connections: '200' },
+    postgresSettings: {
+      // With a small buffer, every slice would first write out the pages of the previous one.
+      shared_buffers: '1GB',
+      max_connections: '200',
+      min_wal_size: `${spareWalFiles * walFileMebibytes}MB`,
+    },
     handleSignals: true,
     onProgress: (step) => progress(step),
   });
+  if (scale === 'full') {
+    progress('creating spare WAL files');
+    await Promise.all(stack.regions.map(({ postgresUrl }) => createSpareWalFiles(postgresUrl)));
+  }
   return serversOf(stack, () => stack.stop());
+}
+
+const walFileMebibytes = 16;
+/** Enough for 9 minutes at 1,000 writes per second. */
+const spareWalFiles = 128;
+
+/**
+ * A new server fills each WAL file with zeros when it first needs it, which stalls commits for 55 to 115 ms.
+ * A server that has run for a while reuses its files. A checkpoint keeps them, up to `min_wal_size`.
+ */
+async function createSpareWalFiles(postgresUrl: string): Promise<void> {
+  const url = superuserUrl(postgresUrl);
+  // Postgres does not switch to the next file while the current one is empty.
+  const fillFile = `select pg_logical_emit_message(false, 'bench', ''); select pg_switch_wal();`;
+  await query(url, fillFile.repeat(spareWalFiles));
+  await query(url, 'checkpoint');
 }
 
 function serversOf(stack: DevStack, stop: () => Promise<void>): BenchServers {
@@ -97,7 +127,8 @@ function serversOf(stack: DevStack, stop: () => Promise<void>): BenchServers {
       const rows = await query(
         near.postgresUrl,
         `select name, current_setting(name) as value from pg_settings where name in ('server_version', 'fsync',
-           'synchronous_commit', 'full_page_writes', 'wal_level', 'shared_buffers', 'max_wal_size', 'checkpoint_timeout', 'jit')`,
+           'synchronous_commit', 'full_page_writes', 'wal_level', 'shared_buffers', 'min_wal_size', 'max_wal_size',
+           'checkpoint_timeout', 'jit')`,
       );
       return Object.fromEntries(rows.map(({ name, value }) => [String(name), String(value)]));
     },
