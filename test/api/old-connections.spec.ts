@@ -93,7 +93,7 @@ describe('after a firewall has begun to drop the packets of the connections', ()
 it('does not fail over during a handshake that takes much longer than a call', async () => {
   doors.us.onConnection = (socket) => {
     socket.pause();
-    setTimeout(() => socket.resume(), 800);
+    setTimeout(() => socket.resume(), 1_200);
   };
   const atoll = client('us');
   await vi.waitUntil(async () => (await atoll.isReady()) && (await view(atoll)).region === 'us', 10_000);

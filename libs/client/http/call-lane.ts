@@ -20,6 +20,7 @@
  */
 import { sharedCallsMax } from '@atoll/api/limits.js';
 import { linesMediaType, queuedHeader, type CallKind } from '@atoll/api/shared-calls.js';
+import { renewed } from '@atoll/core/encoding/collections.js';
 import { messageOf } from '@atoll/core/errors.js';
 import type { Clock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
@@ -111,7 +112,7 @@ export class CallLane {
   private readonly limits: (typeof limitsByLane)['local'];
   /** The oldest first, as in `counted`. */
   private queued = new Set<Entry>();
-  private readonly counted = new Set<SentRequest>();
+  private counted = new Set<SentRequest>();
   private countedCalls = 0;
   private sentCalls = 0;
   private bytes = 0;
@@ -182,7 +183,7 @@ export class CallLane {
     // A local lane always advances, so `take` notices the timeout.
     if (this.name === 'waiting')
       entry.cancelExpiry = this.context.clock.after(call.timeoutMillis, () => this.expire(entry));
-    this.queued.add(entry);
+    this.queued = renewed(this.queued).add(entry);
     if (this.queued.size === 1 || this.queued.size === sharedCallsMax) this.schedule();
     this.watchSignal(entry);
   }
@@ -315,7 +316,7 @@ export class CallLane {
     };
     for (const entry of entries) entry.request = request;
     if (this.sentCalls === 0) this.busyMillis = request.sentMillis;
-    this.counted.add(request);
+    this.counted = renewed(this.counted).add(request);
     this.countedCalls += entries.length;
     this.sentCalls += entries.length;
     const [first] = entries as [Entry];

@@ -11,6 +11,7 @@ import { isIP, type LookupFunction, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-names.js';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
+import { renewed } from '@atoll/core/encoding/collections.js';
 import { notSent } from '../api-call.js';
 import { startStopwatch, systemClock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
@@ -142,7 +143,7 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     : new Agent(pool);
   const start = (options: RequestOptions) =>
     withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
-  const inProgress = new Set<ClientRequest>();
+  let inProgress = new Set<ClientRequest>();
   const idleMillisOf = new WeakMap<Socket, () => number>();
 
   /** The agent takes the last of its free sockets. A timer would not do: a frozen process runs none. */
@@ -203,7 +204,7 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     // A process that hangs sends no `100 Continue`. The body does not wait for that.
     outgoing.once('continue', () => request.onUpload(uploadMillis));
     outgoing.on('error', fail);
-    if (kind !== 'feed') inProgress.add(outgoing);
+    if (kind !== 'feed') inProgress = renewed(inProgress).add(outgoing);
     outgoing.once('close', () => inProgress.delete(outgoing));
     let wasConnected = false;
     outgoing.once('socket', (socket) => {

@@ -252,6 +252,18 @@ const entityCalls = [
 ];
 const uniqueCalls = ['create', 'update', 'delete', 'find'] as const;
 
+/**
+ * One getter for all sessions. V8 keeps the getter of an object literal in the old generation, and with it
+ * all that the getter can reach, which would be 5 KB for each session.
+ */
+const tokenProperty = {
+  enumerable: true,
+  configurable: true,
+  get(this: object) {
+    return sessionContextOf(this).tokens.all;
+  },
+};
+
 export function createSession<S>(client: ClientContext, options: SessionOptions = {}): Session<S> {
   const context = new SessionContext(client, options);
   const { traceparent } = context;
@@ -259,10 +271,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     traceCall({ operation, traceparent }, call);
   const entitiesOf = (type: string) =>
     traceMethods(new Entities(context, type), entityCalls, { type, traceparent });
-  const api: SessionApi<Atoll> = {
-    get token() {
-      return context.tokens.all;
-    },
+  const api: Omit<SessionApi<Atoll>, 'token'> = {
     newId: (purpose = '') => context.steps.nextEntityId(checkedIdPurpose(purpose)),
     headersFor: (purpose) => context.headersFor(purpose),
     addToken: (token, sent) => context.calls.header.add(String(token ?? ''), sent?.['atoll-session']),
@@ -280,6 +289,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
       traced('withReservation', () => withReservation(context, purpose, units, steps)),
     retry: (purpose, work, limits) => retryWork(context, purpose, work, limits),
   };
+  Object.defineProperty(api, 'token', tokenProperty);
   return withEntityTypes(Object.defineProperty(api, contextKey, { value: context })) as unknown as Session<S>;
 }
 
