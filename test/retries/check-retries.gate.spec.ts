@@ -93,7 +93,7 @@ describe('a write after a failure', () => {
     };
     const failure = await failureOf(check(handle, ({ meeting }) => meeting.create('a', { owner: 'bob' })));
     expect(failure).toContain(fault);
-    expect(failure).toContain('entities.meeting.a');
+    expect(failure).toContain('has left out its write of meeting \\"a\\"');
   });
 
   it('passes if its order does not matter', async () => {

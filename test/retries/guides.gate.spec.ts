@@ -183,16 +183,19 @@ describe('a handler of microservices.md is safe to repeat', () => {
 
   @nest.Controller()
   class CartsController {
-    constructor(@nest.Inject(CartsService) private readonly service: { add(line: object): Promise<void> }) {}
+    constructor(
+      @nest.Inject(CartsService)
+      private readonly service: { add(session: Session, line: object): Promise<void> },
+    ) {}
 
     @nest.Post('lines')
-    post(@nest.Body() body: object) {
-      return this.add(body);
+    post(@nest.Body() body: object, @atollNest.AtollSession() session: Session) {
+      return this.add(body, session);
     }
 
     @microservices.GrpcMethod('Carts')
-    async add(body: object) {
-      await this.service.add(body);
+    async add(@microservices.Payload() body: object, @atollNest.AtollSession() session: Session) {
+      await this.service.add(session, body);
       return {};
     }
   }
