@@ -88,13 +88,14 @@ export function markGrpcCall(call: GrpcCall): void {
 
 function markArguments(args: readonly unknown[], transport: string | undefined, mark: Mark): void {
   if (transport === 'http') markHttpRequest(Object(args[0]) as object, mark);
-  else if (transport === 'rpc') mark(args[0]);
   else if (transport === 'ws') mark(args[1]);
   else if (transport === 'graphql') {
     mark(args[1]);
     // All resolvers of a request share its variables.
     markOnce((args[3] as { readonly variableValues?: unknown } | undefined)?.variableValues);
   }
+  // Libraries such as those for RabbitMQ have their own names for `rpc`.
+  else mark(args[0]);
 }
 
 /** A request passes many hooks before its handler, and most of them see the same objects. */

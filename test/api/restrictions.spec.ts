@@ -448,6 +448,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     const table: Table = {
       ...all(
         'Idempotency-Key',
+        'Idempotency-Numbers',
         'Atoll-Consistency',
         'Atoll-Acks',
         'Atoll-Max-Wait',

@@ -61,6 +61,16 @@ describe('a batch with a failed change', { timeout: 60_000 }, () => {
     expect((await state()).sold).toBe(1);
   });
 
+  it('takes a batch with other values for a new one', async () => {
+    const { id, attempt, state } = await newRequest();
+    const session = attempt();
+    const send = (spend: number) =>
+      session.batch([...salesOf(id, 1), { type: 'item', id: `${id}b`, update: { units: { spend } } }]);
+    for (const spend of [5, 2])
+      await expect(send(spend)).rejects.toMatchObject({ code: 'insufficient_escrow' });
+    expect((await state()).sold).toBe(2);
+  });
+
   it('takes an equal write for a new one, and the batch too once its failed changes were repeated', async () => {
     const { id, attempt, sell, state } = await newRequest();
     const session = attempt('none', 'request');

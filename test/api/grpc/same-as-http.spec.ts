@@ -270,6 +270,11 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
       for (const path of [cart('met'), account('a')])
         await send('DeleteEntity', { path, headers: { 'atoll-conditions': JSON.stringify(conditions) } });
   },
+  async mutation_reused(send) {
+    const numbered = (key: string) => ({ ...once(key), 'idempotency-numbers': `${'a'.repeat(22)}:1` });
+    await prepare('ChangeEntity', { path: cart('holder'), body: view, headers: numbered('holder') });
+    await send('ChangeEntity', { path: cart('substitute'), body: view, headers: numbered('substitute') });
+  },
   page_of_other_region: (send) => send('GetHistory', { path: cart('met'), query: { after: 'eu.1' } }),
   async session_lost_writes(send) {
     // A session token omits the events that all regions have.

@@ -134,7 +134,7 @@ function pathOf(run: Run | undefined): string {
 }
 
 function isInFailed(run: Run | undefined): boolean {
-  return run !== undefined && (run.state === 'failed' || isInFailed(run.parent));
+  return run !== undefined && (run.hasFailed || isInFailed(run.parent));
 }
 
 function describePurpose(purpose: string | undefined): string {

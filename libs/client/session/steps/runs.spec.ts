@@ -94,6 +94,23 @@ describe('a callback in a foreign async context', { timeout: 60_000 }, () => {
     expect((await other().item.read(id)).value?.sold).toBe(0);
   });
 
+  it('cannot write in the pause between two runs of retry', async () => {
+    const { id, attempt, sell, state } = await newRequest();
+    const lock = heldLock();
+    const failed = Promise.withResolvers<void>();
+    let behindLock: Promise<unknown> | undefined;
+    const request = handle(() => {
+      const session = attempt('request');
+      return session.retry('sell', async () => {
+        if (behindLock) return void (await sell(session));
+        behindLock = lock.acquire(() => sell(session)).catch((error: unknown) => error);
+        await session.item.update(`${id}b`, sale).finally(() => setTimeout(failed.resolve, 1));
+      });
+    });
+    await Promise.all([request, failed.promise.then(lock.release)]);
+    expect([await behindLock, (await state()).sold]).toMatchObject([foreign, 1]);
+  });
+
   it('writes if it is bound to its work, or if no work runs', async () => {
     const { attempt, sell, state } = await newRequest();
     const [inside, after] = [heldLock(), heldLock()];

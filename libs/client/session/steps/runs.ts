@@ -42,7 +42,9 @@ export interface Run {
   readonly deployment: string;
   readonly work: Work;
   readonly parent: Run | undefined;
-  state: 'running' | 'succeeded' | 'failed';
+  /** A run of `retry` lasts until the next one begins, because its branches can continue in the pause. */
+  isRunning: boolean;
+  hasFailed: boolean;
   /** The run that repeats this one after its failure. */
   next?: Run;
   /** It may have taken effect, and has left its repeat to the caller. */
@@ -91,13 +93,13 @@ export class Runs {
 
   /** The transaction function that is running around the calling code. */
   get transaction(): RunningTransaction | undefined {
-    const work = this.find((run) => run.work.kind === 'transaction' && run.state === 'running')?.work;
+    const work = this.find((run) => run.work.kind === 'transaction' && run.isRunning)?.work;
     return work?.kind === 'transaction' ? work.transaction : undefined;
   }
 
   async run<T>(work: Work, execute: (run: Run) => T | Promise<T>): Promise<T> {
     const { request, deployment } = this;
-    const run: Run = { request, deployment, work, parent: this.current, state: 'running' };
+    const run: Run = { request, deployment, work, parent: this.current, isRunning: true, hasFailed: false };
     const around = contexts.getStore();
     if (this.hasKey && work.kind !== 'call')
       origins.set(
@@ -105,15 +107,14 @@ export class Runs {
         (origins.get(request) ?? new Map()).set(run, [around, this.owner.asyncContext?.()]),
       );
     // Without the filter, the list would grow for ever if each job starts the next one.
-    const outer = around?.runs.filter(({ state }) => state === 'running') ?? [];
+    const outer = around?.runs.filter(({ isRunning }) => isRunning) ?? [];
     try {
-      const result = await contexts.run({ key: around?.key, runs: [run, ...outer] }, execute, run);
-      run.state = 'succeeded';
-      return result;
+      return await contexts.run({ key: around?.key, runs: [run, ...outer] }, execute, run);
     } catch (error) {
-      run.state = 'failed';
+      run.hasFailed = true;
       throw error;
     } finally {
+      run.isRunning = false;
       origins.get(request)?.delete(run);
     }
   }
@@ -151,7 +152,7 @@ export class Runs {
     const [own, framework] = [contexts.getStore(), this.owner.asyncContext?.()];
     for (const origin of running.values()) if (origin[0] === own && origin[1] === framework) return;
     const detail =
-      'a shared object, such as a lock, has run this code outside its request. So it is unknown whether it belongs to the running take, withReservation, retry or transact, and nothing was sent; take the lock around that call, or wrap the callback in AsyncLocalStorage.bind';
+      'a shared object, such as a lock, has run this code outside its request. So it is unknown whether it belongs to the running take, withReservation, retry or transact, and nothing was sent; wrap the callback in AsyncLocalStorage.bind, or take one lock around all these calls';
     throw new AtollError('unavailable', detail, { retryable: true });
   }
 
@@ -161,6 +162,6 @@ export class Runs {
 }
 
 /** A branch of a failed run can continue while the next run does the same. */
-function isRunningOrRepeated({ state, next }: Run): boolean {
-  return state === 'running' || (next !== undefined && isRunningOrRepeated(next));
+function isRunningOrRepeated({ isRunning, next }: Run): boolean {
+  return isRunning || (next !== undefined && isRunningOrRepeated(next));
 }

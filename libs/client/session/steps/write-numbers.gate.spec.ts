@@ -54,6 +54,31 @@ describe('a retry that would store a substitute for its own write', { timeout: 1
     expect(await idsBelow('item', id)).toHaveLength(1);
   });
 
+  it('fails if a later new write would follow a stored delete of its entity', async () => {
+    const { id, attempt } = await newRequest();
+    const handle = async ({ item }: Shop) => {
+      try {
+        for (const one of [`${id}b`, `${id}c`, id]) await item.update(one, sale);
+      } finally {
+        await item.delete(id);
+      }
+    };
+    await fails(handle(attempt('request')));
+    await expect(handle(attempt())).rejects.toMatchObject(reused);
+    expect((await other().item.read(id)).value).toBeNull();
+  });
+
+  it('fails if it makes its writes in another order, so that a replay has the number of the left-out write', async () => {
+    const { id, attempt, sell } = await newRequest();
+    const post = ({ item }: Shop) => item.create(`${id}-${randomUUID()}`, {});
+    const [first, retry] = [attempt(), attempt()];
+    await post(first);
+    await sell(first);
+    await sell(retry);
+    await expect(post(retry)).rejects.toMatchObject(reused);
+    expect(await idsBelow('item', id)).toHaveLength(1);
+  });
+
   it('fails if a toggle would undo itself', async () => {
     const { id, attempt } = await newRequest();
     const toggle = async ({ item }: Shop) => {
@@ -101,6 +126,19 @@ describe('a retry that rightly leaves out a write', { timeout: 120_000 }, () => 
     await fails(fill(attempt('none', 'response')));
     await fill(attempt());
     expect(await idsBelow('item', id)).toHaveLength(3);
+  });
+
+  it('sends its first new write twice, however many writes it has left out', async () => {
+    const { id, attempt, sell, state } = await newRequest();
+    await attempt().batch(
+      Array.from(
+        { length: 40 },
+        (_, index) => ({ type: 'item', id: `${id}-${index}`, update: sale }) as const,
+      ),
+    );
+    // A third request would be lost.
+    await sell(attempt('none', 'none', 'request'));
+    expect((await state()).sold).toBe(1);
   });
 
   it('waits for a parallel branch that repeats the write later', async () => {

@@ -9,13 +9,16 @@
  *   attempt 3:                        1 update tag/tea      user/ada has 1, and post/7f3a has 2: takes 3
  * ```
  *
- * A new write thus meets each stored write that its attempt has left out, until it finds a free number.
+ * So the first new write of a retry that has left out a stored write finds its number taken. The attempt then
+ * looks up all numbers. A write that may be a substitute is sent with the number of the write that it would
+ * replace. The region replays it if it is stored, and otherwise rejects it.
  */
-import type { EntityRef, TransactionChange } from '@atoll/api/types.js';
+import type { TransactionChange } from '@atoll/api/types.js';
 import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
 import type { Failover } from '../../failover.js';
 import type { SessionSender } from '../session-sender.js';
+import { matches, NumberHolders, type Holder, type Target } from './number-holders.js';
 
 /** The time that a parallel branch of the handler gets to repeat its write. Only a clash waits. */
 const branchMillis = 2_000;
@@ -32,16 +35,12 @@ export interface WriteNumber {
   /** `undefined` if the write needs no number, because another write has the mark. */
   value: number | undefined;
   /** Absent for the mark. */
-  readonly write?: {
-    readonly mutationId: string;
-    /** It may be a substitute for a write to one of these. Without `id`, to any entity of the type. */
-    readonly targets: readonly { readonly type: string; readonly id?: string }[];
-  };
+  readonly write?: NumberedWrite;
 }
 
-/** The stored write that has a number. */
-interface Holder extends EntityRef {
-  readonly mutationId: string;
+/** `type` and `id` are those of its first entity, by which a region names it. */
+interface NumberedWrite extends Holder {
+  readonly targets: readonly Target[];
 }
 
 /** The numbers of one attempt of a request, or of one run of the work that needs units. */
@@ -50,8 +49,7 @@ export class WriteNumbers {
   hasReachedMark = false;
   /** The mutation ids of this attempt. */
   private readonly begun = new Set<string>();
-  /** Numbers up to `count` that a repeated run takes again, in descending order. */
-  private free: number[] = [];
+  private readonly holders = new NumberHolders((value) => this.findHolder(value));
   private count = 0;
   private isMarkTaken = false;
   /** A handler may have caught it. */
@@ -73,7 +71,8 @@ export class WriteNumbers {
       return ifNoneMatch === undefined || isDerived ? { type, id: String(id) } : { type };
     });
     this.begun.add(mutationId);
-    return { owner: this, value: this.nextValue(), write: { mutationId, targets } };
+    const write = { mutationId, type: changes[0]?.type ?? '', id: String(changes[0]?.id), targets };
+    return { owner: this, value: this.valueFor(write), write };
   }
 
   /** For a write with a purpose, which a retry may leave out. */
@@ -83,10 +82,13 @@ export class WriteNumbers {
     return { owner: this, value: mark };
   }
 
-  /** Forgets the writes of a run that is repeated, so that the next run is checked like a retry. */
+  /** Takes the writes of a run that is repeated for those of an earlier attempt. */
   rewind(numbers: readonly WriteNumber[]): void {
-    for (const { write } of numbers) if (write) this.begun.delete(write.mutationId);
-    this.free = [...this.free, ...numbers.flatMap(({ value }) => value ?? [])].toSorted((a, b) => b - a);
+    for (const { value, write } of numbers) {
+      if (value === undefined || !write) continue;
+      this.begun.delete(write.mutationId);
+      this.holders.add(value, write);
+    }
   }
 
   format(values: readonly (number | undefined)[]): string | undefined {
@@ -94,7 +96,7 @@ export class WriteNumbers {
   }
 
   /**
-   * Gives a rejected write the next number, if another write has its own. The caller then sends it again.
+   * Gives a rejected write another number, if another write has its own. The caller then sends it again.
    *
    * @throws AtollError `mutation_reused` if it may be a substitute for that write; any other `error`
    *   unchanged
@@ -107,8 +109,10 @@ export class WriteNumbers {
       if (isReused) this.reuse = error;
       throw error;
     }
+    const { value, write } = number;
+    if (value === undefined || !write) return void (number.value = undefined);
     const { type, id, mutationId } = holder;
-    const clashes = number.write?.targets.some((one) => one.type === type && (one.id ?? id) === id);
+    const clashes = write.targets.some((target) => matches(target, holder));
     for (let waited = 0; clashes && !this.begun.has(mutationId); waited += pauseMillis) {
       if (waited >= branchMillis) {
         this.reuse = takenEffect(
@@ -118,40 +122,51 @@ export class WriteNumbers {
       }
       await sleep(this.failover.clock, pauseMillis);
     }
-    number.value = number.write && this.nextValue();
+    const isKnown = this.holders.byNumber.has(value);
+    this.holders.add(value, holder);
+    if (!isKnown) await this.holders.lookUp(value);
+    number.value = this.valueFor(write);
   }
 
   /**
    * Call it if the handler rejects its request. It may have decided from what an earlier attempt has written.
    *
-   * @throws AtollError `mutation_reused` if that attempt came further; a retryable one if that is unknown
+   * @throws AtollError `mutation_reused` if that attempt got further; a retryable one if that is unknown
    */
   async checkRejection(cause: unknown): Promise<void> {
     if (this.reuse) throw this.reuse;
     if (!this.sender.tryToIdentify()) return;
-    const unreached = [this.free.at(-1) ?? this.count + 1, ...(this.hasReachedMark ? [] : [mark])];
-    const found = await Promise.all(unreached.map((value) => this.isStored(this.format([value]) ?? '')));
-    // A parallel branch of this attempt can have stored one of them during the lookup.
-    if (unreached.some((value, index) => found[index] && !this.hasTaken(value)))
+    const stored = new NumberHolders((value) => this.findHolder(value));
+    const [marked] = await Promise.all([
+      this.hasReachedMark ? undefined : this.findHolder(mark),
+      stored.lookUp(this.count),
+    ]);
+    // A parallel branch of this attempt can have stored a write during the lookup.
+    const isLeftOut = ({ mutationId }: Holder): boolean => !this.begun.has(mutationId);
+    if ((marked && !this.isMarkTaken) || [...stored.byNumber.values()].some(isLeftOut))
       throw takenEffect('left out one of its writes, and rejected the request', cause);
   }
 
-  private hasTaken(value: number): boolean {
-    return value === mark ? this.isMarkTaken : value <= this.count && !this.free.includes(value);
-  }
-
-  private async isStored(id: string): Promise<boolean> {
+  private async findHolder(value: number): Promise<Holder | undefined> {
+    const number = this.format([value]) ?? '';
     try {
-      const { state } = await this.failover.call((region, signal) => region.writeStatus(id, { signal }));
-      return state !== 'discarded';
+      const status = await this.failover.call((region, signal) => region.writeStatus(number, { signal }));
+      const { state, mutationId, type, id } = status;
+      return state === 'discarded' ? undefined : { mutationId, type, id };
     } catch (error) {
-      if (error instanceof AtollError && !error.retryable) return false;
+      if (error instanceof AtollError && !error.retryable) return undefined;
       throw error;
     }
   }
 
-  private nextValue(): number {
-    return this.free.pop() ?? ++this.count;
+  private valueFor({ mutationId, targets }: NumberedWrite): number {
+    const { holders, begun } = this;
+    let value = holders.numberOf(mutationId);
+    for (const target of targets) value ??= holders.findLeftOut(target, begun);
+    if (value !== undefined) return value;
+    do this.count += 1;
+    while (holders.byNumber.has(this.count));
+    return this.count;
   }
 }
 
