@@ -242,7 +242,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'ALREADY_EXISTS',
     title: 'The mutation id was used for another command',
     meaning:
-      'A write with this mutation id (`Idempotency-Key`) and different content is already stored. Or another write has its write number (`Idempotency-Numbers`), and `holder` has the `mutationId`, `type` and `id` of that write. From the client, it means that an earlier attempt of the request has taken effect, wholly or in part. The retry has left out a stored write, and would have changed that entity, or created one of its type with an id that is not from `newId()`. In Nest, it also replaces a 4xx of the handler, except 408 and 429, if an earlier attempt came further.',
+      'A write with this mutation id (`Idempotency-Key`) and different content is already stored. Or another write has its write number (`Idempotency-Numbers`), and `holder` has the `mutationId`, `type` and `id` of that write. From the client, it means that an earlier attempt of the request has taken effect, wholly or in part. The retry has left out a stored write, and would have changed that entity, or created one of its type with an id that is not from `newId()`. In Nest, it also replaces a 4xx of the handler, except 408 and 429, if an earlier attempt got further.',
     whatToDo:
       'Use a new mutation id for each write, and the same one only for its retries. Read the data before you send a new request. To make a handler repeatable, take ids from `newId()` and times from `serverTime()`, decide in a transaction function, or give a `purpose` to each write that a retry may leave out.',
     properties: ['holder'],

@@ -1,7 +1,7 @@
 /**
  * After a 4xx, a caller believes that its request has failed, and does not retry. But a retry can reject the
  * request because of what its first attempt has written: "not enough", after that attempt has paid. So the
- * regions are asked whether an earlier attempt came further.
+ * regions are asked whether an earlier attempt got further.
  */
 import { HttpException } from '@nestjs/common';
 import { AtollError } from '@atoll/client';
@@ -16,7 +16,7 @@ import type { RequestScope } from './request-scope.js';
 const grpcRejections: ReadonlySet<unknown> = new Set([3, 5, 6, 7, 9, 10, 11, 16]);
 
 /**
- * @throws AtollError `mutation_reused` if `error` is a rejection and an earlier attempt came further; a
+ * @throws AtollError `mutation_reused` if `error` is a rejection and an earlier attempt got further; a
  *   retryable one if that is unknown; otherwise `error`
  */
 export async function checkRejection(scope: RequestScope, error: unknown): Promise<never> {

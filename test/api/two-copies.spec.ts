@@ -7,10 +7,18 @@ import { repositoryRoot } from '../paths.js';
 const commonJs = createRequire(import.meta.url)(
   join(repositoryRoot, 'libs/client/dist/index.cjs'),
 ) as typeof esModule;
-const names = ['AtollError', 'NoResponse', 'OutcomeUnknown', 'RequestRejected', 'ValueTaken'] as const;
+const names = [
+  'AtollError',
+  'BatchFailed',
+  'NoResponse',
+  'OutcomeUnknown',
+  'RequestRejected',
+  'ValueTaken',
+] as const;
 
 const errorsOf = (copy: typeof esModule) => [
   new copy.AtollError('unavailable', 'down', { retryable: true }),
+  new copy.BatchFailed([{ ok: false, error: new copy.NoResponse('down', true) }]),
   new copy.NoResponse('down', true),
   new copy.OutcomeUnknown('pay'),
   new copy.RequestRejected({ code: 'too_large' } as esModule.Problem),
