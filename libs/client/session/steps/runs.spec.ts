@@ -75,6 +75,23 @@ describe.each(arounds)('a lock and %s', { timeout: 60_000 }, (_, around) => {
     await both(attempt());
     expect((await state()).sold).toBe(11);
   });
+
+  it('accepts a write of the handler while the call runs behind a lock, and the retry counts once', async () => {
+    const { attempt, sell, state, unit } = await newRequest();
+    const both = (session: Shop, acquire: (work: () => Promise<unknown>) => Promise<unknown>) => {
+      const begun = Promise.withResolvers<void>();
+      const beside = begun.promise.then(() => sell(session, 10));
+      const work = () => {
+        begun.resolve();
+        return beside.then(() => sell(session));
+      };
+      return acquire(() => around(session, unit, work));
+    };
+    const lock = heldLock();
+    await Promise.all([handle(() => both(attempt(), lock.acquire)), lock.release()]);
+    await both(attempt(), (work) => work());
+    expect((await state()).sold).toBe(11);
+  });
 });
 
 describe('a callback in a foreign async context', { timeout: 60_000 }, () => {
@@ -82,6 +99,7 @@ describe('a callback in a foreign async context', { timeout: 60_000 }, () => {
     ['a write', ({ item }, id) => item.update(id, sale)],
     ['a batch', (session, id) => session.batch([{ type: 'item', id, update: sale }], { settled: true })],
     ['a call to a service', (session) => session.headersFor('pay')],
+    ['a read of a strong type', ({ user }, id) => user.read(id)],
     ['a new id', (session) => session.newId()],
   ])('cannot make %s while a transaction function runs', async (_, effect) => {
     const { id, attempt } = await newRequest();

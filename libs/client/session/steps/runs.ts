@@ -6,7 +6,7 @@
  * ```
  *   handler ─┬─ retry ── run ── update      belongs to the run
  *            │            └──── lock ┄┄┐
- *            └─ update                 ┆    comes from the context in which the run began: beside it
+ *            └─ update                 ┆    comes from the handler, or from where the run began: beside it
  *   another request ── unlock ── update     comes from neither: rejected
  * ```
  */
@@ -20,7 +20,7 @@ import { AtollError, invalidRequest } from '../../errors.js';
 export interface RunOwner {
   readonly request: object;
   readonly deployment?: string | undefined;
-  /** Identifies the async context of the calling code, if a framework has marked it. */
+  /** The `request` whose async context the calling code has, if a framework has marked it. */
   readonly asyncContext?: () => unknown;
 }
 
@@ -60,6 +60,9 @@ interface AsyncContext {
 
 const contexts = new AsyncLocalStorage<AsyncContext | undefined>();
 
+/** See `Runs.outside`. */
+const ownCalls: AsyncContext = { runs: [] };
+
 /** The running functions of each request with a key, and the async context in which each has begun. */
 const origins = new WeakMap<object, Map<Run, readonly [unknown, unknown]>>();
 
@@ -76,6 +79,8 @@ export function markAsyncContext(key: string): void {
 export class Runs {
   readonly request: object;
   readonly deployment: string;
+  /** The async context in which the session was created. */
+  private readonly home = contexts.getStore();
 
   /** @param hasKey a session without a key may serve many requests at the same time */
   constructor(
@@ -121,7 +126,7 @@ export class Runs {
 
   /** For the calls that Atoll makes on behalf of a run, such as the reads of `tx`. */
   outside<T>(work: () => T): T {
-    return contexts.run(undefined, work);
+    return contexts.run(ownCalls, work);
   }
 
   /**
@@ -147,13 +152,28 @@ export class Runs {
    * @throws AtollError `unavailable` if it is unknown whether the calling code belongs to a running function
    */
   checkContext(): void {
-    const running = origins.get(this.request);
-    if (!running?.size || this.find(isRunningOrRepeated)) return;
-    const [own, framework] = [contexts.getStore(), this.owner.asyncContext?.()];
-    for (const origin of running.values()) if (origin[0] === own && origin[1] === framework) return;
+    if (!this.isForeign()) return;
     const detail =
       'a shared object, such as a lock, has run this code outside its request. So it is unknown whether it belongs to the running take, withReservation, retry or transact, and nothing was sent; wrap the callback in AsyncLocalStorage.bind, or take one lock around all these calls';
     throw new AtollError('unavailable', detail, { retryable: true });
+  }
+
+  /** True if a transaction function is running, and the calling code may belong to it. */
+  mayBeInTransaction(): boolean {
+    const running = origins.get(this.request);
+    if (!running?.size || contexts.getStore() === ownCalls) return false;
+    return [...running.keys()].some(({ work }) => work.kind === 'transaction') && this.isForeign();
+  }
+
+  private isForeign(): boolean {
+    const running = origins.get(this.request);
+    if (!running?.size || this.find(isRunningOrRepeated)) return false;
+    const [own, framework] = [contexts.getStore(), this.owner.asyncContext?.()];
+    // A lock around a run gives it a foreign origin, while the handler continues beside it.
+    const isHandler = this.owner.asyncContext ? framework === this.request : own === this.home;
+    if (isHandler && !this.find(() => true)) return false;
+    for (const origin of running.values()) if (origin[0] === own && origin[1] === framework) return false;
+    return true;
   }
 
   private find(matches: (run: Run) => boolean): Run | undefined {

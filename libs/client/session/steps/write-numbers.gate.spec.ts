@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import type { AtollError } from '@atoll/client';
 import { sessionContextOf } from '@atoll/client/internal';
 import { useRetriedRequests, type Loss, type Shop } from '@atoll/test/api/retried-requests.js';
 import { unique } from '@atoll/test/api/sign-up-schema.js';
@@ -89,6 +90,41 @@ describe('a retry that would store a substitute for its own write', { timeout: 1
     await expect(toggle(attempt())).rejects.toMatchObject(reused);
     expect((await other().item.read(id)).value?.tags).toEqual(['ada']);
   });
+
+  it('fails if a repeated write has taken the number of the one that is left out', async () => {
+    const { id, attempt, sell } = await newRequest();
+    const visit = async (session: Shop) => {
+      const isKnown = (await session.item.read(`${id}-a`)).value !== null;
+      if (!isKnown) await session.item.create(`${id}-a`, { ...sale, label: 'new' });
+      await sell(session, 1);
+      await session.item.update(id, { label: 'visited' });
+      if (isKnown) await session.item.update(`${id}-a`, sale);
+    };
+    await visit(attempt());
+    await expect(visit(attempt())).rejects.toMatchObject(reused);
+    expect((await other().item.read(`${id}-a`)).value?.sold).toBe(1);
+  });
+
+  type Write = (items: Shop['item'], id: string) => Promise<unknown>;
+  const create: Write = (items, id) => items.create(id, { ...sale, label: 'new' });
+  const update: Write = (items, id) => items.update(id, sale, { ifExists: true });
+  const remove: Write = (items, id) => items.delete(id, { ifExists: true });
+
+  it.each<[string, string, Write, Write, number | undefined, object]>([
+    ['update, or else create', '-a', update, create, 1, reused],
+    ['delete, or else create', '-a', remove, create, 1, reused],
+    ['create, or else delete', '', create, remove, undefined, reused],
+    ['create, or else update', '', create, update, 1, { replayed: true }],
+  ])('does not make both writes of: %s', async (_, suffix, first, fallback, sold, outcome) => {
+    const { id, attempt } = await newRequest();
+    const handle = ({ item }: Shop) =>
+      first(item, id + suffix).catch((error: AtollError) =>
+        error.code === 'precondition_failed' ? fallback(item, id + suffix) : Promise.reject(error),
+      );
+    await fails(handle(attempt('none', 'response')));
+    expect(await handle(attempt()).catch((error: unknown) => error)).toMatchObject(outcome);
+    expect((await other().item.read(id + suffix)).value?.sold).toBe(sold);
+  });
 });
 
 describe('a retry that rightly leaves out a write', { timeout: 120_000 }, () => {
@@ -139,6 +175,22 @@ describe('a retry that rightly leaves out a write', { timeout: 120_000 }, () => 
     // A third request would be lost.
     await sell(attempt('none', 'none', 'request'));
     expect((await state()).sold).toBe(1);
+  });
+
+  it('completes "create, or else update" if its branches begin in another order', async () => {
+    const { id, attempt } = await newRequest();
+    await other().item.create(`${id}-a`, {});
+    const upsert = ({ item }: Shop, one: string) =>
+      item
+        .create(one, sale)
+        .catch((error: AtollError) =>
+          error.code === 'precondition_failed' ? item.update(one, sale) : Promise.reject(error),
+        );
+    const [first, retry] = [attempt(), attempt()];
+    for (const one of [id, `${id}-a`]) await upsert(first, one);
+    await Promise.all([upsert(retry, `${id}-a`), upsert(retry, id)]);
+    const reads = await other().item.readMany([id, `${id}-a`]);
+    expect(reads.map(({ value }) => value?.sold)).toEqual([1, 1]);
   });
 
   it('waits for a parallel branch that repeats the write later', async () => {

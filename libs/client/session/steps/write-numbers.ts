@@ -13,7 +13,7 @@
  * looks up all numbers. A write that may be a substitute is sent with the number of the write that it would
  * replace. The region replays it if it is stored, and otherwise rejects it.
  */
-import type { TransactionChange } from '@atoll/api/types.js';
+import type { EntityRef, TransactionChange } from '@atoll/api/types.js';
 import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
 import type { Failover } from '../../failover.js';
@@ -34,6 +34,8 @@ export interface WriteNumber {
   readonly owner: WriteNumbers;
   /** `undefined` if the write needs no number, because another write has the mark. */
   value: number | undefined;
+  /** True if the write was rejected, and has left its first number to another. */
+  hasYielded?: boolean;
   /** Absent for the mark. */
   readonly write?: NumberedWrite;
 }
@@ -41,6 +43,8 @@ export interface WriteNumber {
 /** `type` and `id` are those of its first entity, by which a region names it. */
 interface NumberedWrite extends Holder {
   readonly targets: readonly Target[];
+  /** The first entity that it creates. */
+  readonly created: EntityRef | undefined;
 }
 
 /** The numbers of one attempt of a request, or of one run of the work that needs units. */
@@ -50,6 +54,8 @@ export class WriteNumbers {
   /** The mutation ids of this attempt. */
   private readonly begun = new Set<string>();
   private readonly holders = new NumberHolders((value) => this.findHolder(value));
+  /** Rejected writes, by the state of the entity that they need (`stateOf`). */
+  private readonly unmet = new Map<string, WriteNumber>();
   private count = 0;
   private isMarkTaken = false;
   /** A handler may have caught it. */
@@ -71,8 +77,31 @@ export class WriteNumbers {
       return ifNoneMatch === undefined || isDerived ? { type, id: String(id) } : { type };
     });
     this.begun.add(mutationId);
-    const write = { mutationId, type: changes[0]?.type ?? '', id: String(changes[0]?.id), targets };
-    return { owner: this, value: this.valueFor(write), write };
+    const create = changes.find(({ ifNoneMatch }) => ifNoneMatch !== undefined);
+    const created = create && { type: create.type, id: String(create.id) };
+    const write = { mutationId, type: changes[0]?.type ?? '', id: String(changes[0]?.id), targets, created };
+    const value = this.valueFor(write);
+    for (const change of changes) {
+      const state = stateOf(change, change.kind !== 'delete');
+      const rejected = this.unmet.get(state);
+      this.unmet.delete(state);
+      if (!rejected || this.holders.byNumber.has(value)) continue;
+      const number = { owner: this, value: rejected.value, write };
+      rejected.value = value;
+      rejected.hasYielded = true;
+      return number;
+    }
+    return { owner: this, value, write };
+  }
+
+  /**
+   * Call it after `precondition_failed`. Example: an update needs its entity, so the handler creates it. In a
+   * retry, that update would succeed. So the create gets the number of the update, which then meets it.
+   */
+  noteUnmetCondition(number: WriteNumber, changes: readonly TransactionChange[]): void {
+    for (const change of changes)
+      if (change.ifMatch === '*' || change.ifNoneMatch !== undefined)
+        this.unmet.set(stateOf(change, change.ifMatch === '*'), number);
   }
 
   /** For a write with a purpose, which a retry may leave out. */
@@ -84,10 +113,11 @@ export class WriteNumbers {
 
   /** Takes the writes of a run that is repeated for those of an earlier attempt. */
   rewind(numbers: readonly WriteNumber[]): void {
-    for (const { value, write } of numbers) {
+    this.unmet.clear();
+    for (const { value, write, hasYielded } of numbers) {
       if (value === undefined || !write) continue;
       this.begun.delete(write.mutationId);
-      this.holders.add(value, write);
+      if (!hasYielded) this.holders.add(value, write);
     }
   }
 
@@ -113,7 +143,8 @@ export class WriteNumbers {
     if (value === undefined || !write) return void (number.value = undefined);
     const { type, id, mutationId } = holder;
     const clashes = write.targets.some((target) => matches(target, holder));
-    for (let waited = 0; clashes && !this.begun.has(mutationId); waited += pauseMillis) {
+    const isFutile = clashes && !this.begun.has(mutationId) && (await this.createsExisting(write));
+    for (let waited = 0; clashes && !isFutile && !this.begun.has(mutationId); waited += pauseMillis) {
       if (waited >= branchMillis) {
         this.reuse = takenEffect(
           `left out its write of ${type} "${id}", and would store another in its place`,
@@ -125,7 +156,7 @@ export class WriteNumbers {
     const isKnown = this.holders.byNumber.has(value);
     this.holders.add(value, holder);
     if (!isKnown) await this.holders.lookUp(value);
-    number.value = this.valueFor(write);
+    number.value = this.valueFor(isFutile ? { ...write, targets: [] } : write);
   }
 
   /**
@@ -145,6 +176,21 @@ export class WriteNumbers {
     const isLeftOut = ({ mutationId }: Holder): boolean => !this.begun.has(mutationId);
     if ((marked && !this.isMarkTaken) || [...stored.byNumber.values()].some(isLeftOut))
       throw takenEffect('left out one of its writes, and rejected the request', cause);
+  }
+
+  /**
+   * The region will reject such a write, so it is no substitute. The handler may need that rejection before
+   * it repeats the holder, as in "create, or else update".
+   */
+  private async createsExisting({ created }: NumberedWrite): Promise<boolean> {
+    if (!created) return false;
+    try {
+      const { value } = await this.failover.call((region, signal) => region.read(created, { signal }));
+      return value !== null;
+    } catch (error) {
+      if (error instanceof AtollError) return false;
+      throw error;
+    }
   }
 
   private async findHolder(value: number): Promise<Holder | undefined> {
@@ -174,6 +220,10 @@ export class WriteNumbers {
 export function headerOf(numbers: readonly (WriteNumber | undefined)[]): string | undefined {
   const owner = (numbers.find((one) => one?.write) ?? numbers.find((one) => one?.value !== undefined))?.owner;
   return owner?.format(numbers.map((one) => (one?.owner === owner ? one.value : undefined)));
+}
+
+function stateOf({ type, id }: EntityRef, exists: boolean): string {
+  return `${exists ? 'existing' : 'missing'} ${type}/${id}`;
 }
 
 function takenEffect(deviation: string, cause?: unknown): AtollError {

@@ -75,6 +75,8 @@ class Attempt {
         silent.includes(region)
           ? Promise.reject(new NoResponse('timed out', true))
           : turn().then(() => shop.writeStatus(region, mutationId)),
+      barrier: () => Promise.resolve(''),
+      awaitBarrier: () => Promise.resolve({ reached: true }),
     }));
     const units = items.map((id) => ({ type: 'stock', id, field: 'units', by: 1 }));
     combineRegions(clients as RegionClient[], { nearest, timeoutMillis: 0, connectMillis: 600_000 })
