@@ -4,7 +4,13 @@
  */
 import { randomUUID } from 'node:crypto';
 import { AtollError, connectAtoll, type AtollClient, type Transaction } from '@atoll/client';
-import { awaitConvergence, createRegionClient, findProblems, handOver, readTopology } from '@atoll/client/admin';
+import {
+  awaitConvergence,
+  createRegionClient,
+  findProblems,
+  handOver,
+  readTopology,
+} from '@atoll/client/admin';
 import { shardByRule, wholePartition } from '@atoll/core/events/sharding.js';
 import { pairsOf } from '@atoll/devstack/links.js';
 import { compiledModule } from '../../paths.js';
@@ -27,7 +33,7 @@ const partitionKey = 'bank';
 const deposit = { cents: { increment: 1 } };
 
 const plans = {
-  full: { readCounts: [1, 5, 20], warmUpRequests: 300, requests: 15, hotSeconds: 10 },
+  full: { readCounts: [1, 5, 20], warmUpRequests: 40, requests: 15, hotSeconds: 10 },
   smoke: { readCounts: [1, 5], warmUpRequests: 1, requests: 1, hotSeconds: 0.5 },
 };
 
@@ -71,7 +77,7 @@ export const transactionsBenchmark: Benchmark = {
       });
     context.progress('warming up');
     for (const place of places)
-      await generateLoad({ inFlight: 16, requests: plan.warmUpRequests }, sendWithReads(place, 5));
+      await generateLoad({ inFlight: 4, requests: plan.warmUpRequests }, sendWithReads(place, 5));
 
     const rows: TableRow[] = [];
     const addRow = (row: TableRow): void => {

@@ -42,6 +42,8 @@ interface Outcome {
   readonly run: number;
   /** The first run of the call, if it has read in the nearest region. */
   readonly localRun: number | undefined;
+  /** They count only if the history is checked, which a run that has lost decisions skips. */
+  readonly situations: ReadonlySet<string>;
   readonly invokedMillis: number;
   readonly completedMillis: number;
 }
@@ -150,9 +152,15 @@ export class TransactionFunctions {
       }
     }
     const localRun = readIn.size > 0 ? own[0] : undefined;
-    this.outcomes.push({ request: request.number, run, localRun, invokedMillis, completedMillis: world.now });
+    this.outcomes.push({
+      request: request.number,
+      run,
+      localRun,
+      situations,
+      invokedMillis,
+      completedMillis: world.now,
+    });
     this.token = session.token;
-    for (const situation of situations) world.tally(situation);
     this.tallyRuns(own, run);
     return true;
   }
@@ -239,7 +247,8 @@ export class TransactionFunctions {
     }
 
     const withWrites = outcomes.filter(({ run }) => runs[run]!.writes.size > 0);
-    for (const { request, run, localRun, invokedMillis } of outcomes) {
+    for (const { request, run, localRun, situations, invokedMillis } of outcomes) {
+      for (const situation of situations) world.tally(situation);
       const own = commitOfRequest.get(request);
       const acknowledged = withWrites.filter(({ completedMillis }) => completedMillis < invokedMillis);
       const earliest = Math.max(
