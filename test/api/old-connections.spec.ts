@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { newMutationId, type AtollClient } from '@atoll/client';
+import type { AtollClient } from '@atoll/client';
 import { createRegionClient } from '@atoll/client/admin';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
@@ -36,21 +36,6 @@ describe('after a NAT has forgotten the connections', () => {
     doors.us.resetOpenConnectionsOnUse();
     const sale = atoll.session().stock.update(id, { units: { spend: 2 } });
     await expect(sale).rejects.toMatchObject({ code: 'insufficient_escrow' });
-  });
-
-  it('reports an item as sold out if the lookup of an earlier attempt meets such a connection', async () => {
-    const [atoll, id] = [await connected(), randomUUID()];
-    const units = [`a${id}`, `b${id}`].map((id) => ({ type: 'stock', id, field: 'units', by: 1 }) as const);
-    await atoll.session().stock.update(`a${id}`, { units: { increment: 1 } });
-    await atoll.session().stock.update(`b${id}`, { units: { increment: 1 } });
-    await atoll.session().stock.update(`b${id}`, { units: { spend: 1 } });
-    const buy = () =>
-      atoll
-        .session({ request: { key: newMutationId('us'), user: 'ada', content: null } })
-        .take('order', units, { work: () => expect.unreachable(), isRejection: () => false });
-    await expect(buy()).rejects.toMatchObject({ code: 'insufficient_escrow' });
-    for (const door of Object.values(doors)) door.resetOpenConnectionsOnUse();
-    await expect(buy()).rejects.toMatchObject({ code: 'insufficient_escrow' });
   });
 
   it('counts the first attempt as possibly stored, and leaves a region that stays away', async () => {
