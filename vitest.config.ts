@@ -145,7 +145,7 @@ export default defineConfig({
         workers: unitWorkers,
       }),
       project('in-memory:simulation', {
-        include: ['test/{simulation,model}/**/*.spec.ts'],
+        include: ['test/{simulation,client-simulation,model}/**/*.spec.ts'],
         // In the full size, one test runs hundreds of seeds.
         timeoutMillis: seconds(isFullSize ? 7_200 : 1_800),
         workers: unitWorkers,

@@ -67,6 +67,7 @@ const scripts = {
   },
   mutants: { run: 'scripts/mutants.mjs' },
   sim: { run: 'test/dist/simulation/sim-main.js', first: [buildAll] },
+  'sim:client': { run: 'test/dist/client-simulation/main.js', first: [buildAll] },
   bench: { run: 'test/dist/bench/main.js', first: [buildAll] },
   histories: { run: 'test/dist/histories/main.js', first: [buildAll] },
 };
