@@ -39,6 +39,30 @@ export function startStopwatch(clock: Clock): () => number {
   return () => Math.max(clock.monotonicMillis() - monotonicMillis, clock.wallMillis() - wallMillis);
 }
 
-export function sleep(clock: Clock, millis: number, isBackground?: boolean): Promise<void> {
-  return new Promise((resolve) => void clock.after(millis, resolve, isBackground));
+export function sleep(clock: Clock, millis: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(millis, resolve));
+}
+
+/** A response needs at most this many turns of the event loop: for a lookup, TCP, TLS, and the request. */
+const slicesOfLimit = 10;
+
+/**
+ * As `clock.after`, for a limit on the time that another party may take. While this process computes or is
+ * frozen, it neither sends requests nor reads responses, and afterwards its timers run first. So the limit
+ * passes in slices, and a stall of any length uses up only one.
+ */
+export function startTimeLimit(
+  clock: Clock,
+  millis: number,
+  onLate: () => void,
+  isBackground?: boolean,
+): () => void {
+  let cancel: () => void;
+  const wait = (leftMillis: number, slices: number): void => {
+    const sliceMillis = Math.ceil(leftMillis / slices);
+    const next = sliceMillis < leftMillis ? () => wait(leftMillis - sliceMillis, slices - 1) : onLate;
+    cancel = clock.after(sliceMillis, next, isBackground);
+  };
+  wait(millis, slicesOfLimit);
+  return () => cancel();
 }

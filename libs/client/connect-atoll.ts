@@ -50,7 +50,8 @@ export interface AtollOptions {
   readonly direct?: boolean;
   /**
    * Calls wait in the client while a process has as many as it can handle. New calls fail at once with
-   * `overloaded` while the oldest has waited for this time, in milliseconds. Default 500.
+   * `overloaded` while the oldest has waited for this time, in milliseconds. The time in which your own
+   * process computes does not count, unless the region is slow meanwhile. Default 500.
    */
   readonly queueMillis?: number;
   /**
@@ -72,7 +73,10 @@ export interface AtollClient<S = unknown> {
   barrier(): Promise<string>;
   /** Whether at least one region is ready for requests. */
   isReady(): Promise<boolean>;
-  /** Closes the connections, and ends the live lists. */
+  /**
+   * Closes the connections, and ends the live lists. Calls and feeds that are running or start later fail
+   * with `client_closed`. A write that may be stored fails with `unavailable`.
+   */
   close(): void;
 }
 
@@ -176,7 +180,7 @@ export function combineRegions<S>(
     isReady: () => failover.isAnyReady(),
     close() {
       feeds.close();
-      for (const region of byDistance) region.close();
+      failover.close();
     },
   };
   return Object.assign(client, { [contextKey]: context });

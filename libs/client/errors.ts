@@ -4,6 +4,8 @@ import type { ErrorCode } from '@atoll/core/errors.js';
 /** Codes of a region, which docs/reference/errors.md explains, and of the client itself. */
 export type ClientErrorCode =
   | ErrorCode
+  /** `close` was called. A write that may be stored fails with `unavailable` instead. */
+  | 'client_closed'
   /** An earlier attempt of the same request failed, and its units were given back. The message says how. */
   | 'earlier_attempt_failed'
   /** A region has not received in time what others have stored. */
@@ -79,6 +81,12 @@ export function invalidRequest(message: string): AtollError {
   return new AtollError('invalid_request', message, { retryable: false });
 }
 
+export function clientClosed(): AtollError {
+  const message =
+    'the client was closed, and this request has stored nothing; call close() after the last call and feed have ended';
+  return new AtollError('client_closed', message, { retryable: false });
+}
+
 /**
  * The region responded with an error. If it is `retryable`, a write may be stored, and after
  * `acks_incomplete` it is: retry with the same idempotency key, and never with a new one. Otherwise this
@@ -129,15 +137,19 @@ export class OutcomeUnknown extends AtollError {
   }
 }
 
+/** After these errors, an earlier attempt of the same request may have taken effect. */
+const inconclusiveCodes: readonly ClientErrorCode[] = ['result_erased', 'client_closed'];
+
 /**
- * True for a retryable `AtollError` and for `result_erased`, also inside other errors: as the `cause` of an
+ * True for a retryable `AtollError` and for these codes, also inside other errors: as the `cause` of an
  * `HttpException` of Nest, or in an `AggregateError` or a `SuppressedError`.
  */
 export function mayHaveTakenEffect(thrown: unknown): boolean {
   // The loop also visits the values that it adds, each once.
   const found = new Set([thrown]);
   for (const value of found) {
-    if (value instanceof AtollError && (value.retryable || value.code === 'result_erased')) return true;
+    if (value instanceof AtollError && (value.retryable || inconclusiveCodes.includes(value.code)))
+      return true;
     const { cause, errors, error, suppressed } = (value ?? {}) as Record<string, unknown>;
     for (const inner of [cause, errors, error, suppressed].flat()) found.add(inner);
   }

@@ -140,6 +140,9 @@ export class Failover {
    * lasts.
    */
   private readonly failoverBudget = new RetryBudget(2_048);
+  /** Each ends a `sleep`. */
+  private readonly sleeping = new Set<() => void>();
+  isClosed = false;
   private readonly detours = new LeaderDetours(() => this.clock.monotonicMillis());
 
   constructor(
@@ -161,6 +164,26 @@ export class Failover {
   /** No new attempt of a call starts after this time. */
   get timeoutMillis(): number {
     return this.options.timeoutMillis;
+  }
+
+  /** A pause that ends when the client closes. The next request then fails. */
+  sleep(millis: number, isBackground?: boolean): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.isClosed) return resolve();
+      const wake = (): void => {
+        cancel();
+        this.sleeping.delete(wake);
+        resolve();
+      };
+      const cancel = this.clock.after(millis, wake, isBackground);
+      this.sleeping.add(wake);
+    });
+  }
+
+  close(): void {
+    this.isClosed = true;
+    for (const { client } of this.targets) client.close();
+    for (const wake of this.sleeping) wake();
   }
 
   /** True if another region is down or behind. Its writes may then take long to reach this region. */
@@ -219,6 +242,7 @@ export class Failover {
           }),
         },
         clock: this.clock,
+        pause: (millis) => this.sleep(millis),
       },
     );
   }

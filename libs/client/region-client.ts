@@ -1,6 +1,6 @@
 import type { BatchResult, DryRunResult, FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
-import { isBadGateway, NoResponse, RequestRejected } from './errors.js';
+import { clientClosed, isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
 import { misdirectedStatus, type ExpectedDeployment } from './http/http-connection.js';
@@ -46,6 +46,7 @@ export interface RegionClient extends RegionCalls {
    * responds.
    */
   readonly hangs?: () => number;
+  /** Requests and feeds in progress end. Later ones fail with `client_closed`. */
   close(): void;
 }
 
@@ -100,7 +101,7 @@ export function createRegionClient(options: RegionClientOptions): RegionClient {
 }
 
 export function connectRegion(
-  network: Network,
+  { clock, connect }: Network,
   {
     region,
     deployment = {},
@@ -114,7 +115,8 @@ export function connectRegion(
     shareRequests = true,
   }: RegionClientOptions,
 ): RegionClient {
-  const { clock } = network;
+  const closing = new AbortController();
+  const network = { clock, connect, closed: closing.signal };
   const name = `${region} at ${url}`;
   const expected = { region, deployment };
   const queueOptions = { queueMillis, shareRequests };
@@ -143,12 +145,13 @@ export function connectRegion(
     });
 
   const fail = (error: unknown): never => {
-    if (error instanceof RequestRejected && error.code === 'permission_denied') renewToken(clock, token);
+    if (error instanceof RequestRejected && error.code === 'permission_denied') renewToken(network, token);
     throw error;
   };
 
   let progress = 0;
   const send = async (to: QueuedConnection, one: ApiCall, onProgress?: () => void): Promise<HttpResponse> => {
+    if (closing.signal.aborted) throw clientClosed();
     const { maxWaitMillis = regionWaitMillisDefault } = one;
     const silenceMillis = maxWaitMillis + Math.max(timeoutMillis / 2, silenceMillisMin);
     const response = await to.call({
@@ -175,7 +178,7 @@ export function connectRegion(
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
   const respond = async (one: ApiCall): Promise<unknown> => {
     const body = bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
-    if (hasDeniedChange(one, body)) renewToken(clock, token);
+    if (hasDeniedChange(one, body)) renewToken(network, token);
     return body;
   };
   const strongTypes = new StrongTypes();
@@ -209,11 +212,12 @@ export function connectRegion(
         // Without this header, a load balancer has responded.
         return response.headers['atoll-region'] === undefined ? undefined : false;
       } catch (error) {
-        if (error instanceof NoResponse) return undefined;
+        if (error instanceof NoResponse || closing.signal.aborted) return undefined;
         throw error;
       }
     },
     close() {
+      closing.abort();
       router?.close();
       connection.close();
     },

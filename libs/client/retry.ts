@@ -32,6 +32,7 @@ export interface RetryOptions {
    */
   readonly choice?: RegionChoice;
   readonly clock?: Clock;
+  readonly pause?: (millis: number) => Promise<void>;
 }
 
 interface Attempt {
@@ -72,6 +73,7 @@ export async function retryCall<T>(
     onRetry,
     choice = noChoice,
     clock = systemClock,
+    pause = (millis) => sleep(clock, millis),
   }: RetryOptions = {},
 ): Promise<T> {
   const deadline = clock.monotonicMillis() + timeoutMillis;
@@ -105,8 +107,7 @@ export async function retryCall<T>(
         throw decision.error;
       }
       onRetry?.(error);
-      if (decision.kind === 'pause')
-        await sleep(clock, backoffMillis(tries, pauseMillisMax, clock.fraction()));
+      if (decision.kind === 'pause') await pause(backoffMillis(tries, pauseMillisMax, clock.fraction()));
       next = decision;
     }
   }

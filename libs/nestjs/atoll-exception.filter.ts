@@ -70,7 +70,9 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     if (!isMapped(context)) return;
     // The message of a batch has advice for developers.
     const error = thrown instanceof BatchFailed ? thrown.cause : thrown;
-    const { retryable, requestId } = error;
+    const { requestId } = error;
+    // Another process of the service can take the request.
+    const retryable = error.retryable || error.code === 'client_closed';
     const { httpStatus, grpcStatus } = statusOf(error);
     const isOwnFault = ownFaults.has(error.code);
     const code = isOwnFault ? 'internal' : error.code;
@@ -134,10 +136,12 @@ function detailOf(error: AtollError): string {
   // The message has the names of the regions, and how much each holds.
   if (error.code === 'insufficient_escrow') return 'There are not enough units.';
   if (error instanceof OutcomeUnknown) return error.detail;
+  if (error.code === 'client_closed') return 'The service is shutting down. Send the same request again.';
   return error instanceof RequestRejected ? error.problem.detail : error.message;
 }
 
 export function statusOf({ code }: AtollError): Pick<ErrorEntry, 'httpStatus' | 'grpcStatus'> {
   if (ownFaults.has(code)) return badGateway;
+  if (code === 'client_closed') return errorCatalogue.unavailable;
   return code in errorCatalogue ? errorCatalogue[code as keyof typeof errorCatalogue] : conflict;
 }

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   Inject,
   Module,
@@ -20,7 +21,12 @@ import { ChangeHandlers } from './change-handlers.js';
 import { ATOLL_CLIENT, ATOLL_OPTIONS, toInjectedClient, type InjectedClient } from './inject-atoll.js';
 import { LiveRoutes } from './live/live-routes.js';
 import { RequestHooks, type RequestOptions } from './request-hooks.js';
+import { countRunningHandlers } from './request-scope.js';
 import { deploymentNamePattern } from './session-header.js';
+
+/** At shutdown, the clients close after this time, even if a handler still runs. */
+const handlersMillisMax = 10_000;
+const pollMillis = 20;
 
 /** The options of `AtollModule.forRoot` for one deployment: those of `connectAtoll`, and `user`. */
 export interface AtollModuleOptions extends AtollOptions, Pick<RequestOptions, 'user'> {}
@@ -102,7 +108,15 @@ export class AtollModule implements NestModule, OnApplicationShutdown {
     this.hooks?.hookHttp();
   }
 
-  onApplicationShutdown(): void {
+  /**
+   * The servers have stopped by now, but a handler outlives its connection: its caller has left, or Nest has
+   * ended the calls of a gRPC server. It must not lose its client between two writes.
+   */
+  async onApplicationShutdown(): Promise<void> {
+    for (let waitedMillis = 0; waitedMillis < handlersMillisMax; waitedMillis += pollMillis) {
+      if (countRunningHandlers(this.deployments) === 0) break;
+      await sleep(pollMillis);
+    }
     this.deployments.close();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Mutants. Each is a small change that breaks one rule of docs/internals/protocol.md. `npm run mutants`
- * applies them one at a time, and expects a test to fail.
+ * Mutants. Each is a small change that breaks one rule of docs/internals/protocol.md, or of ADR 0014.
+ * `npm run mutants` applies them one at a time, and expects a test to fail.
  *
  * `find` must occur exactly once in `file`. `test` is a part of the name of a test in `spec`, which needs no
  * server. That test must fail by an assertion, and in every run: it builds its situation, and draws nothing
@@ -2609,5 +2609,79 @@ export const mutants = [
     replace: 'return [];',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'has its value if a write that had not read it',
+  },
+
+  // Against the queue and the failover of the client (ADR 0014).
+  {
+    rule: 'ADR-14',
+    name: 'a stall of the caller ages the queue',
+    file: 'libs/client/http/wait-time.ts',
+    find: 'elapsedMillis > tickMillisMax',
+    replace: 'false',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'takes a call after a stall',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'a caller that is always busy sheds no calls',
+    file: 'libs/client/http/wait-time.ts',
+    find: 'lane.waitsSince(stallBeganMillis)',
+    replace: 'false',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'although its caller is always busy',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'calls that wait for other regions use the local lane',
+    file: 'libs/client/http/call-queue.ts',
+    find: 'call.waitsForRegions ? waiting : local',
+    replace: 'local',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'sends local calls past those',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'a stall of the caller uses up a time limit',
+    file: 'libs/client/clock.ts',
+    find: 'slicesOfLimit = 10',
+    replace: 'slicesOfLimit = 1',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'if it stalls during a health request',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'an overloaded region passes its calls to the next region',
+    file: 'libs/client/retry-decision.ts',
+    find: '(isBusy && !down.includes(region))',
+    replace: 'false',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'and in the same region',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'the client retries without a budget',
+    file: 'libs/client/failover.ts',
+    find: 'return this.tokens < 1;',
+    replace: 'return false;',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'retries only a few calls',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'the client never probes a region that was down',
+    file: 'libs/client/failover.ts',
+    find: 'if (!isUsable(target)) this.probe(target);',
+    replace: 'void target;',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'returns to a region that was killed',
+  },
+  {
+    rule: 'ADR-14',
+    name: 'pauses outlast the close of the client',
+    file: 'libs/client/failover.ts',
+    find: 'for (const wake of this.sleeping) wake();',
+    replace: '',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'when it closes',
   },
 ];

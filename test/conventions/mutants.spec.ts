@@ -32,12 +32,12 @@ it('no mutant depends on a property test, a simulation seed or a server', () => 
   expect(specs.filter((spec) => !isUnitTest(spec))).toEqual([]);
 });
 
-it('there is a mutant for each invariant and each section with a "Without it", and for nothing else', () => {
+it('there is a mutant for each invariant, each section with a "Without it" and the client, and no other', () => {
   const protocol = readText('docs/internals/protocol.md');
   const invariants = protocol.match(/INV-\d+/g) ?? [];
   const sections = protocol
     .split(/^## /m)
     .filter((section) => section.includes('**Without it**'))
     .map((section) => section.split(' ')[0]);
-  expect(new Set(mutants.map(({ rule }) => rule))).toEqual(new Set([...invariants, ...sections]));
+  expect(new Set(mutants.map(({ rule }) => rule))).toEqual(new Set([...invariants, ...sections, 'ADR-14']));
 });

@@ -1,5 +1,4 @@
 import type { ChangeNotification, FeedQuery } from '@atoll/api/types.js';
-import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
 import type { Feed } from './open-feed.js';
@@ -52,8 +51,8 @@ export function followChanges<T>(
   /** Breaks the connection if the region does not serve. It may still send the comments of an idle feed. */
   const watch = async (watched: NonNullable<typeof running>): Promise<void> => {
     const shouldReconnect = failover.watchFeed(watched.region, silenceMillis);
-    while (running === watched && !isStopped) {
-      await sleep(clock, silenceMillis, true);
+    while (running === watched && !isStopped && !failover.isClosed) {
+      await failover.sleep(silenceMillis, true);
       const isSilent = clock.monotonicMillis() - lastMillis >= silenceMillis;
       if (running !== watched || !isSilent) continue;
       if (await shouldReconnect()) watched.feed.stop();
@@ -92,7 +91,7 @@ export function followChanges<T>(
         running = undefined;
         if (!isStopped) onClose?.();
       }
-      if (!isStopped) await sleep(clock, reconnectMillis);
+      if (!isStopped) await failover.sleep(reconnectMillis);
     }
   })();
 

@@ -2,7 +2,7 @@ import { StringDecoder } from 'node:string_decoder';
 import { feedSilenceMillisMax } from '@atoll/api/limits.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { buildCall } from '../api-call.js';
-import type { Clock } from '../clock.js';
+import { startTimeLimit, type Clock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import type { HttpStream } from '../http/http-connection.js';
 import type { HttpCall, TimedConnection } from '../http/timed-connection.js';
@@ -104,7 +104,7 @@ async function* eventsOf(clock: Clock, stream: HttpStream): AsyncGenerator<Strea
  */
 async function* chunksOf(clock: Clock, stream: HttpStream): AsyncGenerator<string> {
   const decoder = new StringDecoder();
-  const watch = () => clock.after(feedSilenceMillisMax, () => stream.destroy(), true);
+  const watch = () => startTimeLimit(clock, feedSilenceMillisMax, () => stream.destroy(), true);
   let cancel = watch();
   try {
     for await (const chunk of stream) {

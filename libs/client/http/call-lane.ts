@@ -14,9 +14,11 @@
  *             └────────► ended ◄──────────┘
  * ```
  *
+ * "Old", "slow" and "silent" are measured in `WaitTime`, which leaves out the caller's own stalls.
+ *
  * Invariants:
  * - `countedCalls` is the number of calls without a response in `counted`.
- * - While a call is queued, `pump` is scheduled, or a request is in flight whose end will schedule it.
+ * - While a call is queued, `waitTime` runs, and each of its ticks pumps.
  */
 import { sharedCallsMax } from '@atoll/api/limits.js';
 import { linesMediaType, queuedHeader, type CallKind } from '@atoll/api/shared-calls.js';
@@ -27,6 +29,7 @@ import { NoResponse, RequestRejected } from '../errors.js';
 import { traceQueueWait } from '../tracing.js';
 import { buildSharedRequest, concernsEachCall, encodeSharedCall, type RegionCall } from './shared-request.js';
 import type { HttpResponse, TimedConnection } from './timed-connection.js';
+import { WaitTime } from './wait-time.js';
 
 export interface QueueOptions {
   /** New calls fail while the oldest queued call has waited for longer. */
@@ -39,13 +42,13 @@ export interface LaneContext {
   readonly connection: TimedConnection;
   readonly clock: Clock;
   readonly options: QueueOptions;
-  /** The time of the last response of the process. */
-  respondedMillis: number;
+  /** Calls `noteResponse` of all lanes. */
+  readonly onResponse: () => void;
 }
 
 /** `requestsMax` and `windowMax` limit what is counted. A request is slow after `slowMillis`. */
 const limitsByLane = {
-  local: { requestsMax: 64, windowMax: 512, slowMillis: 200 },
+  local: { requestsMax: 64, windowMax: 512, slowMillis: 190 },
   waiting: { requestsMax: 256, windowMax: 1_024, slowMillis: Infinity },
 };
 const windowMin = 4;
@@ -83,6 +86,8 @@ export const sharing = { callsMin: 2 };
 interface Entry {
   readonly call: RegionCall;
   readonly queuedMillis: number;
+  /** The `WaitTime` of the lane then. */
+  readonly waitedMillis: number;
   readonly resolve: (response: HttpResponse) => void;
   readonly reject: (error: unknown) => void;
   /** Its part of a shared request. `undefined`: it needs a request of its own. */
@@ -99,6 +104,8 @@ interface Entry {
 
 interface SentRequest {
   readonly sentMillis: number;
+  /** The `WaitTime` of the lane then. */
+  readonly waitedMillis: number;
   /** How often the window had been halved then. */
   readonly halvings: number;
   /** The calls without a response. */
@@ -118,8 +125,9 @@ export class CallLane {
   private bytes = 0;
   private window: number;
   private halvings = 0;
-  /** When the lane last sent a call while it had none in flight. */
-  private busyMillis = -Infinity;
+  private readonly waitTime: WaitTime;
+  /** The `WaitTime` at the last response of the process, or when the lane was last empty. */
+  private respondedMillis = 0;
   /** The latency of a success. One fast response lowers it, and only many slow ones raise it. */
   private usualMillis = 0;
   private recentMillis = recentMillisMin;
@@ -135,15 +143,25 @@ export class CallLane {
     this.limits = limitsByLane[name];
     this.window = this.limits.windowMax;
     this.sharesFromMillis = context.options.shareRequests ? -Infinity : Infinity;
+    this.waitTime = new WaitTime(context.clock, Math.max(1, context.options.queueMillis / 5), {
+      waitsSince: (millis) => {
+        const [oldest] = this.counted;
+        return oldest ? oldest.sentMillis <= millis : this.sentCalls > 0;
+      },
+      reportedMillis: () => this.recentMillis,
+      onTick: () => {
+        this.pump();
+        return this.bytes > 0;
+      },
+    });
   }
 
   /** @throws RequestRejected `overloaded` if the queue is too old for a new call */
   checkAge(): void {
     if (this.queued.size === 0) return;
     const [oldest] = this.queued;
-    const nowMillis = this.context.clock.monotonicMillis();
     const { queueMillis } = this.context.options;
-    if (oldest && nowMillis - oldest.queuedMillis > queueMillis && this.responds(nowMillis))
+    if (oldest && this.waitTime.millis - oldest.waitedMillis > queueMillis && this.responds)
       throw this.overloaded(`they wait for more than ${queueMillis} ms`);
   }
 
@@ -153,23 +171,36 @@ export class CallLane {
       const nowMillis = this.context.clock.monotonicMillis();
       // A call that is larger than the limit fits while it is the only one.
       if (this.bytes > 0 && this.bytes + bytesOf(call) > bytesMax)
-        throw this.responds(nowMillis)
+        throw this.responds
           ? this.overloaded('they take too much memory')
           : this.noResponse('no response to many earlier calls', false);
+      if (this.bytes === 0) this.noteResponse();
       this.bytes += bytesOf(call);
-      const entry: Entry = { call, queuedMillis: nowMillis, resolve, reject, shared: undefined };
+      this.waitTime.start();
+      const entry: Entry = {
+        call,
+        queuedMillis: nowMillis,
+        waitedMillis: this.waitTime.millis,
+        resolve,
+        reject,
+        shared: undefined,
+      };
       const isLone = this.queued.size === 0;
       if (sharing.callsMin === 1) this.encode(entry);
-      if (isLone && this.hasRoom(nowMillis) && this.sharingDelayMillis(nowMillis) === 0) this.send([entry]);
+      if (isLone && this.hasRoom() && this.sharingDelayMillis(nowMillis) === 0) this.send([entry]);
       else this.enqueue(entry);
     });
+  }
+
+  noteResponse(): void {
+    this.respondedMillis = this.waitTime.millis;
   }
 
   /** Fails the calls that are not sent. */
   clear(): void {
     for (const entry of this.queued)
       this.fail(entry, this.noResponse('the connection was closed', entry.wasSent));
-    this.cancelPump?.();
+    this.waitTime.stop();
   }
 
   private encode(entry: Entry): void {
@@ -215,10 +246,11 @@ export class CallLane {
   /** Sends queued calls until they have to wait. */
   private pump(): void {
     this.cancelPump?.();
-    while (this.queued.size > 0) {
+    while (this.queued.size > 0 && this.hasRoom()) {
       const nowMillis = this.context.clock.monotonicMillis();
-      const waitMillis = this.waitMillis(nowMillis);
-      if (waitMillis === Infinity) return;
+      const [first] = this.queued;
+      const canShare = first?.shared !== undefined && this.queued.size < sharedCallsMax;
+      const waitMillis = canShare ? this.sharingDelayMillis(nowMillis) : 0;
       if (waitMillis > 0)
         return void (this.cancelPump = this.context.clock.after(waitMillis, () => this.pump()));
       const taken = this.take(nowMillis);
@@ -226,18 +258,10 @@ export class CallLane {
     }
   }
 
-  /** The time until the first queued call can be sent. */
-  private waitMillis(nowMillis: number): number {
-    if (!this.hasRoom(nowMillis)) return this.roomMillis(nowMillis);
-    const [first] = this.queued;
-    const canShare = first?.shared !== undefined && this.queued.size < sharedCallsMax;
-    return canShare ? this.sharingDelayMillis(nowMillis) : 0;
-  }
-
   /** Also takes the requests out of the window that have become slow. */
-  private hasRoom(nowMillis: number): boolean {
+  private hasRoom(): boolean {
     for (const request of this.counted) {
-      if (nowMillis - request.sentMillis < this.slowMillis) break;
+      if (this.waitTime.millis - request.waitedMillis < this.slowMillis) break;
       this.counted.delete(request);
       this.countedCalls -= request.entries.size;
     }
@@ -245,12 +269,6 @@ export class CallLane {
     const slowCalls = this.usualMillis > idleMillisMax ? 0 : sentCalls - countedCalls;
     const requestsMax = limits.requestsMax + requestsPerSlowCall * slowCalls;
     return counted.size < requestsMax && countedCalls + 1 <= window && sentCalls < sentCallsMax;
-  }
-
-  /** The time until the next request is slow. `Infinity`: only a response can make room. */
-  private roomMillis(nowMillis: number): number {
-    const [oldest] = this.counted;
-    return Math.max(1, (oldest?.sentMillis ?? Infinity) + this.slowMillis - nowMillis);
   }
 
   /** A request to a busy or distant region must stay in the window. */
@@ -291,7 +309,7 @@ export class CallLane {
   /** The wait for other regions says nothing about this one, so it must not seem to be down. */
   private expire(entry: Entry): void {
     const { timeoutMillis } = entry.call;
-    const isAlive = this.name === 'waiting' || this.context.respondedMillis > entry.queuedMillis;
+    const isAlive = this.name === 'waiting' || this.responds;
     this.fail(
       entry,
       isAlive && !entry.wasSent
@@ -310,12 +328,12 @@ export class CallLane {
   private send(entries: readonly Entry[]): void {
     const request: SentRequest = {
       sentMillis: this.context.clock.monotonicMillis(),
+      waitedMillis: this.waitTime.millis,
       halvings: this.halvings,
       entries: new Set(entries),
       hasResponse: false,
     };
     for (const entry of entries) entry.request = request;
-    if (this.sentCalls === 0) this.busyMillis = request.sentMillis;
     this.counted = renewed(this.counted).add(request);
     this.countedCalls += entries.length;
     this.sentCalls += entries.length;
@@ -378,7 +396,7 @@ export class CallLane {
   private receive(entry: Entry, response: HttpResponse): void {
     const { request } = entry;
     const nowMillis = this.context.clock.monotonicMillis();
-    this.context.respondedMillis = nowMillis;
+    this.context.onResponse();
     // A call that waits for other regions can be rejected by an idle region.
     const isCongested = response.status === 429 && !response.text.includes('"limit":"waiting"');
     const queuedMillis = isCongested ? recentMillisMax : Number(response.headers[queuedHeader]) || 0;
@@ -422,8 +440,8 @@ export class CallLane {
     return true;
   }
 
-  private responds(nowMillis: number): boolean {
-    return nowMillis - Math.max(this.context.respondedMillis, this.busyMillis) < silenceMillisMin;
+  private get responds(): boolean {
+    return this.waitTime.millis - this.respondedMillis < silenceMillisMin;
   }
 
   private noResponse(reason: string, wasSent = false): NoResponse {

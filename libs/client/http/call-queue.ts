@@ -26,12 +26,14 @@ export function withCallQueue(
   options: QueueOptions,
   clock: Clock,
 ): QueuedConnection {
-  const context: LaneContext = { connection, clock, options, respondedMillis: -Infinity };
+  const onResponse = (): void => allLanes.forEach((lane) => lane.noteResponse());
+  const context: LaneContext = { connection, clock, options, onResponse };
   const lanesOf = (kind: CallKind) => ({
     local: new CallLane(context, kind, 'local'),
     waiting: new CallLane(context, kind, 'waiting'),
   });
   const lanes = { read: lanesOf('read'), write: lanesOf('write') };
+  const allLanes = Object.values(lanes).flatMap(({ local, waiting }) => [local, waiting]);
   return {
     get name() {
       return connection.name;
@@ -48,12 +50,11 @@ export function withCallQueue(
     },
     async open(call) {
       const response = await connection.open(call);
-      if (response.statusCode === 200) context.respondedMillis = clock.monotonicMillis();
+      if (response.statusCode === 200) onResponse();
       return response;
     },
     close() {
-      for (const { local, waiting } of Object.values(lanes))
-        for (const lane of [local, waiting]) lane.clear();
+      for (const lane of allLanes) lane.clear();
       connection.close();
     },
   };

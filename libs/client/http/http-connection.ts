@@ -13,7 +13,7 @@ import { HostNameError, HostNames, systemNameService } from '@atoll/api/host-nam
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { renewed } from '@atoll/core/encoding/collections.js';
 import { notSent } from '../api-call.js';
-import { startStopwatch, systemClock } from '../clock.js';
+import { startStopwatch, startTimeLimit, systemClock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import { ConnectionFailed } from '../routing/process-failed.js';
 import { withoutHttpSpan } from '../tracing.js';
@@ -29,8 +29,6 @@ export interface HttpRequest {
   readonly json: string | undefined;
   readonly token: string | undefined;
   readonly signal: AbortSignal | undefined;
-  /** Maximum wait for the addresses of the host name. */
-  readonly lookupMillis: number;
   /** The process has begun to read a large body, which takes this time on the slowest link. */
   onUpload(millis: number): void;
   /**
@@ -70,7 +68,7 @@ export interface HttpConnection {
   /** @throws RequestRejected if a header value cannot be sent */
   send(request: HttpRequest): PendingRequest;
   closeIdleSockets(): void;
-  /** Calls in progress fail. A later request opens a new socket. */
+  /** Requests and feeds in progress fail. A later request opens a new socket. */
   close(): void;
 }
 
@@ -128,6 +126,8 @@ const uploadMillisMin = 1_000;
  * here.
  */
 const hostNames = new HostNames(systemNameService());
+/** The time limit of a request ends its wait for a lookup. This limit would also count a stall. */
+const lookupMillisMax = 3_600_000;
 
 export function connectHttp({ url, name, expected, target }: HttpAddress): HttpConnection {
   const named = new URL(url);
@@ -170,7 +170,7 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
       ...request.headers,
     };
     checkHeaders(headers);
-    const resolver = createRequestResolver(request.lookupMillis);
+    const resolver = createRequestResolver();
     closeIdleSockets(idleMillisMax);
     const idleMillis = startStopwatch(systemClock);
     const outgoing = start({
@@ -204,7 +204,7 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     // A process that hangs sends no `100 Continue`. The body does not wait for that.
     outgoing.once('continue', () => request.onUpload(uploadMillis));
     outgoing.on('error', fail);
-    if (kind !== 'feed') inProgress = renewed(inProgress).add(outgoing);
+    inProgress = renewed(inProgress).add(outgoing);
     outgoing.once('close', () => inProgress.delete(outgoing));
     let wasConnected = false;
     outgoing.once('socket', (socket) => {
@@ -246,13 +246,13 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
  * A socket keeps its `lookup` while it is open. A closure inside the request would keep the body of that
  * request in memory.
  */
-function createRequestResolver(millisMax: number): { lookup: LookupFunction; isWaiting: () => boolean } {
+function createRequestResolver(): { lookup: LookupFunction; isWaiting: () => boolean } {
   let isWaiting = false;
   return {
     isWaiting: () => isWaiting,
     lookup(name, options, callback) {
       isWaiting = true;
-      hostNames.lookupWithin(millisMax)(name, options, (...result) => {
+      hostNames.lookupWithin(lookupMillisMax)(name, options, (...result) => {
         isWaiting = false;
         callback(...result);
       });
@@ -278,9 +278,8 @@ function certifiedAs(host: string): ConnectionOptions {
 function watchSocket(socket: Socket, { connectMillis, onDisconnect }: ProcessTarget): void {
   if (!socket.connecting) return;
   const late = () => socket.destroy(new Error(`no connection within ${connectMillis} ms`));
-  const timer = setTimeout(late, connectMillis);
-  socket.once('connect', () => clearTimeout(timer));
-  socket.once('close', () => clearTimeout(timer));
+  const cancel = startTimeLimit(systemClock, connectMillis, late);
+  socket.once('connect', cancel).once('close', cancel);
   if (onDisconnect) socket.once('end', onDisconnect).once('close', onDisconnect);
 }
 

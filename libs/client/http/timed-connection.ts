@@ -1,8 +1,8 @@
 import { linesMediaType } from '@atoll/api/shared-calls.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from '../api-call.js';
-import { systemClock, type Clock } from '../clock.js';
-import { NoResponse } from '../errors.js';
+import { startTimeLimit, systemClock, type Clock } from '../clock.js';
+import { clientClosed, NoResponse } from '../errors.js';
 import { ConnectionFailed } from '../routing/process-failed.js';
 import { HangDetector, lateHealthMillisMax } from './hang-detector.js';
 import { HealthTimeout } from './health-timeout.js';
@@ -20,6 +20,8 @@ import { sendWithToken, type TokenSource } from './token-source.js';
 export interface Network {
   readonly clock: Clock;
   readonly connect: (address: HttpAddress) => HttpConnection;
+  /** After it, each request fails with `client_closed`. */
+  readonly closed?: AbortSignal;
 }
 
 export const systemNetwork: Network = { clock: systemClock, connect: connectHttp };
@@ -84,8 +86,9 @@ export interface TimedConnection {
 export function connectTimed(
   address: HttpAddress,
   tokenSource?: TokenSource,
-  { clock, connect } = systemNetwork,
+  network = systemNetwork,
 ): TimedConnection {
+  const { clock, connect, closed } = network;
   const { name } = address;
   const connection = connect(address);
   const healthTimeout = new HealthTimeout();
@@ -99,6 +102,7 @@ export function connectTimed(
 
   const send = (call: HttpCall, kind: HttpRequest['kind'], token: string | undefined): Promise<HttpStream> =>
     new Promise((resolve, reject) => {
+      if (closed?.aborted) throw clientClosed();
       let limitMillis = kind === 'health' ? healthTimeout.atLeast(call.timeoutMillis) : limitMillisOf(call);
       const request = { beganMillis: clock.monotonicMillis() };
       let isAbandoned = false;
@@ -110,11 +114,10 @@ export function connectTimed(
         json: call.body === undefined ? call.json : encodeBody(call.body),
         token,
         signal: call.signal,
-        lookupMillis: limitMillis,
         // The kernel and proxies take megabytes at once, so the progress of an upload is not visible.
         onUpload(millis) {
           cancel();
-          cancel = clock.after((limitMillis += millis), late);
+          cancel = startTimeLimit(clock, (limitMillis += millis), late);
         },
         onResponse(response, wasConnected) {
           cancel();
@@ -141,13 +144,13 @@ export function connectTimed(
         hangDetector.noteLate(request);
         cancel = clock.after(lateHealthMillisMax, () => pending.destroy(error), true);
       };
-      let cancel = clock.after(limitMillis, late);
+      let cancel = startTimeLimit(clock, limitMillis, late);
     });
 
   const open = (call: HttpCall, kind: HttpRequest['kind']): Promise<HttpStream> => {
     if (typeof tokenSource !== 'function') return send(call, kind, tokenSource);
-    if (kind === 'health') return send(call, kind, undefined);
-    return sendWithToken(clock, tokenSource, (token) => send(call, kind, token));
+    if (kind === 'health' || closed?.aborted) return send(call, kind, undefined);
+    return sendWithToken(network, tokenSource, (token) => send(call, kind, token));
   };
 
   const readAll = async (response: HttpStream, call: HttpCall): Promise<string> => {
@@ -165,7 +168,7 @@ export function connectTimed(
     const limitMillis = limitMillisOf(call);
     const stopped = () => response.destroy(silent(call, `the response has stopped for ${limitMillis} ms`));
     // Most responses arrive together with their headers.
-    const watch = () => (response.complete ? undefined : clock.after(limitMillis, stopped));
+    const watch = () => (response.complete ? undefined : startTimeLimit(clock, limitMillis, stopped));
     let cancel = watch();
     try {
       for await (const chunk of response) {

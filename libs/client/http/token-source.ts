@@ -1,11 +1,17 @@
 import { messageOf } from '@atoll/core/errors.js';
-import type { Clock } from '../clock.js';
+import { startTimeLimit, type Clock } from '../clock.js';
 import { NoResponse } from '../errors.js';
 import type { HttpStream } from './http-connection.js';
 
 /** An access token, or a function that returns the present one. */
 export type TokenSource = string | (() => string | Promise<string>);
 type TokenFunction = Exclude<TokenSource, string>;
+
+interface Caller {
+  readonly clock: Clock;
+  /** Ends the wait for the function. */
+  readonly closed?: AbortSignal;
+}
 
 /** All calls wait for the function, so one that hangs must not block them for ever. */
 const tokenMillisMax = 5_000;
@@ -26,28 +32,28 @@ const tokens = new WeakMap<TokenFunction, Promise<string>>();
  * @throws NoResponse if the function fails, so the call is retried
  */
 export async function sendWithToken(
-  clock: Clock,
+  caller: Caller,
   source: TokenFunction,
   send: (token: string) => Promise<HttpStream>,
 ): Promise<HttpStream> {
-  const token = cachedToken(clock, source);
+  const token = cachedToken(caller, source);
   const response = await send(await token);
   if (response.statusCode !== 401) return response;
   response.resume();
-  return send(await cachedToken(clock, source, token));
+  return send(await cachedToken(caller, source, token));
 }
 
 /**
  * Call it after `permission_denied`. The token is valid, so it would stay in use although the function has
  * one with more permissions by now. Calls do not wait for the function, and keep the old token if it fails.
  */
-export function renewToken(clock: Clock, source: TokenSource | undefined): void {
+export function renewToken(caller: Caller, source: TokenSource | undefined): void {
   if (typeof source !== 'function') return;
-  const now = clock.monotonicMillis();
+  const now = caller.clock.monotonicMillis();
   if (now - (renewals.get(source) ?? -Infinity) < renewalMillisMin) return;
   renewals.set(source, now);
   const denied = tokens.get(source);
-  const asked = ask(clock, source);
+  const asked = ask(caller, source);
   asked.then(
     () => tokens.get(source) === denied && tokens.set(source, asked),
     () => undefined,
@@ -55,20 +61,23 @@ export function renewToken(clock: Clock, source: TokenSource | undefined): void 
 }
 
 /** All requests that were rejected with the same token cause one call of the function. */
-function cachedToken(clock: Clock, source: TokenFunction, rejected?: Promise<string>): Promise<string> {
+function cachedToken(caller: Caller, source: TokenFunction, rejected?: Promise<string>): Promise<string> {
   const known = tokens.get(source);
   if (known !== undefined && known !== rejected) return known;
-  const asked = ask(clock, source);
+  const asked = ask(caller, source);
   tokens.set(source, asked);
   asked.catch(() => tokens.delete(source));
   return asked;
 }
 
-async function ask(clock: Clock, source: TokenFunction): Promise<string> {
-  let cancel: (() => void) | undefined;
-  const late = new Promise<never>((_, reject) => {
-    cancel = clock.after(tokenMillisMax, () => reject(new Error(`no result within ${tokenMillisMax} ms`)));
-  });
+async function ask({ clock, closed }: Caller, source: TokenFunction): Promise<string> {
+  let fail: (error: Error) => void;
+  const late = new Promise<never>((_, reject) => (fail = reject));
+  const cancel = startTimeLimit(clock, tokenMillisMax, () =>
+    fail(new Error(`no result within ${tokenMillisMax} ms`)),
+  );
+  const onClose = () => fail(new Error('the client was closed'));
+  closed?.addEventListener('abort', onClose);
   try {
     // A file usually ends with a line break.
     return (await Promise.race([source(), late])).trim();
@@ -77,6 +86,7 @@ async function ask(clock: Clock, source: TokenFunction): Promise<string> {
       cause,
     });
   } finally {
-    cancel?.();
+    cancel();
+    closed?.removeEventListener('abort', onClose);
   }
 }

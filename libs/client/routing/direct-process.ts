@@ -54,7 +54,7 @@ export class DirectProcess {
   private nextProbeMillis = -Infinity;
   private pendingCalls = 0;
   private hasResponded = false;
-  private isWatching = false;
+  private cancelWatch: (() => void) | undefined;
 
   /** @throws TypeError if the address is not valid */
   constructor(private readonly options: DirectProcessOptions) {
@@ -79,7 +79,7 @@ export class DirectProcess {
     signal?: AbortSignal,
   ): Promise<HttpResponse> {
     this.pendingCalls += 1;
-    if (!this.isWatching) this.watch(0);
+    if (!this.cancelWatch) this.watch(0);
     try {
       const response = await send(this.calls, () => void (this.hasResponded = true));
       this.noteServed();
@@ -126,6 +126,7 @@ export class DirectProcess {
 
   close(): void {
     this.state = 'retired';
+    this.cancelWatch?.();
     this.calls.close();
     this.probes.close();
   }
@@ -169,14 +170,13 @@ export class DirectProcess {
     const tick = (): void => {
       const silentTicks = this.hasResponded ? 0 : silentTicksBefore + 1;
       this.hasResponded = false;
-      this.isWatching = false;
+      this.cancelWatch = undefined;
       if (this.pendingCalls === 0) return;
       this.watch(silentTicks);
       if (silentTicks === 1) this.probe();
       else if (silentTicks * connectMillis >= silenceMillisMax) this.calls.close();
     };
-    this.isWatching = true;
-    clock.after(connectMillis, tick, true);
+    this.cancelWatch = clock.after(connectMillis, tick, true);
   }
 }
 

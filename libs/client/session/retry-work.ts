@@ -1,4 +1,3 @@
-import { sleep } from '../clock.js';
 import { invalidRequest } from '../errors.js';
 import { backoffMillis } from '../retry.js';
 import { checkedOptions, checkText } from './check-arguments.js';
@@ -20,7 +19,7 @@ export async function retryWork<T>(
     throw invalidRequest(`attempts: expected a whole number above 0, got ${attempts}`);
   const shouldRepeat = async (failedRuns: number): Promise<boolean> => {
     if (failedRuns === attempts) return false;
-    await sleep(clock, backoffMillis(failedRuns, undefined, clock.fraction()));
+    await context.failover.sleep(backoffMillis(failedRuns, undefined, clock.fraction()));
     return true;
   };
   return context.steps.run({ kind: 'retry', purpose, content: '' }, () => work(), shouldRepeat);

@@ -5,7 +5,7 @@
  */
 import { parseSessionTokens } from '@atoll/api/header-values.js';
 import type { CallOptions } from '../api-call.js';
-import { sleep } from '../clock.js';
+import { startTimeLimit } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
 import type { RegionClient } from '../region-client.js';
@@ -65,7 +65,7 @@ export async function shortenTokens(
   }
 
   const deadline = new Promise((resolve) => signal.addEventListener('abort', resolve));
-  const cancel = failover.clock.after(joinMillisMax, () => abort.abort());
+  const cancel = startTimeLimit(failover.clock, joinMillisMax, () => abort.abort());
   try {
     await Promise.race([joinAll(), deadline]);
   } finally {
@@ -80,7 +80,7 @@ export async function shortenTokens(
  * @returns `undefined` if all have failed. The call that waits for the join must keep its own result
  */
 async function firstResponse<T extends object>(
-  { clock }: Failover,
+  failover: Failover,
   regions: readonly RegionClient[],
   signal: AbortSignal,
   ask: (region: RegionClient) => Promise<T>,
@@ -89,7 +89,7 @@ async function firstResponse<T extends object>(
   const first = () => Promise.any(responses).catch(() => undefined);
   for (const region of regions) {
     responses.push(ask(region));
-    const response = await Promise.race([first(), sleep(clock, hedgeMillis, true)]);
+    const response = await Promise.race([first(), failover.sleep(hedgeMillis, true)]);
     if (response || signal.aborted) return response ?? undefined;
   }
   return first();

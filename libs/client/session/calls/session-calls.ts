@@ -162,8 +162,6 @@ export class SessionCalls {
     const needsAll = !mayBeBehind && consistency !== 'strong';
     // So does a removal. The region was behind a moment ago, so the removal waits only briefly.
     const isLateRemoval = this.tokens.isIncomplete && removes !== undefined && (await removes());
-    if (needsAll || isLateRemoval) this.tokens.takeBack();
-    if (this.tokens.hasTooMany && !isIndependent) await this.combineTokens(type);
     const isRead = writtenTypes === undefined;
     const attempt = async (session: string | undefined): Promise<T> => {
       const dependsOnSession = session !== undefined && consistency !== 'strong';
@@ -197,9 +195,14 @@ export class SessionCalls {
       if (!('outcomes' in result) && type !== '') this.types.readable = type;
       return result;
     };
-    // Another call may have set tokens aside while they were combined.
-    if (needsAll || (this.tokens.isIncomplete && removes && (await removes()))) this.tokens.takeBack();
-    const sent = isIndependent ? undefined : this.tokens.current;
+    // During each wait, other calls add tokens or set them aside. So the last check has no wait after it.
+    let sent: string | undefined;
+    while (!isIndependent) {
+      if (needsAll || (this.tokens.isIncomplete && removes && (await removes()))) this.tokens.takeBack();
+      sent = this.tokens.current;
+      if (!this.tokens.hasTooMany) break;
+      await this.combineTokens(type);
+    }
     // Another call can take the tokens back before the response arrives.
     const syncing = mayBeBehind && this.tokens.isIncomplete;
     try {

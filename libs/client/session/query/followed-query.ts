@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { pageBytesMax, pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
-import { sleep, type Clock } from '../../clock.js';
+import type { Clock } from '../../clock.js';
 import { AtollError } from '../../errors.js';
 import type { CallOptions } from '../../api-call.js';
 import type { RegionClient } from '../../region-client.js';
@@ -334,8 +334,9 @@ export class FollowedQuery<E> implements LiveList<E> {
     try {
       cancel.throwIfAborted();
       const maxWaitMillis = this.startedMillis === -Infinity ? call.maxWaitMillis : waitMillisMax;
-      while (page.after === undefined && this.millisLeftOf(queryIntervalMillis) > 0)
-        await sleep(this.clock, this.millisLeftOf(queryIntervalMillis));
+      const { failover } = this.context;
+      while (page.after === undefined && this.millisLeftOf(queryIntervalMillis) > 0 && !failover.isClosed)
+        await failover.sleep(this.millisLeftOf(queryIntervalMillis));
       this.startedMillis = this.clock.monotonicMillis();
       if (query.range !== undefined && this.orderBy === undefined) {
         const described = (await this.parent.client.types.ask(region, signal)).find(

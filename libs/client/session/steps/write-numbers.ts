@@ -14,7 +14,6 @@
  * replace. The region replays it if it is stored, and otherwise rejects it.
  */
 import type { EntityRef, TransactionChange } from '@atoll/api/types.js';
-import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
 import type { Failover } from '../../failover.js';
 import type { SessionSender } from '../session-sender.js';
@@ -151,7 +150,7 @@ export class WriteNumbers {
         );
         throw this.reuse;
       }
-      await sleep(this.failover.clock, pauseMillis);
+      await this.failover.sleep(pauseMillis);
     }
     const isKnown = this.holders.byNumber.has(value);
     this.holders.add(value, holder);

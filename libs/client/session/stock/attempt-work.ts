@@ -15,7 +15,8 @@ export interface UnitSteps<T> {
    * succeed, such as a declined card. Only then are the units given back. A timeout or "already in progress"
    * proves nothing. Nor does `insufficient_escrow` of an inner `take`, so list all units in one.
    *
-   * It is not called for a `retryable` AtollError, for `result_erased`, or for an error that contains one.
+   * It is not called for a `retryable` AtollError, for `result_erased` or `client_closed`, or for an error
+   * that contains one.
    */
   isRejection(error: unknown): boolean | Promise<boolean>;
 }

@@ -5,6 +5,7 @@
 import type { WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
+import { startTimeLimit } from '../../clock.js';
 import { AtollError } from '../../errors.js';
 import type { Failover } from '../../failover.js';
 import { retryCall } from '../../retry.js';
@@ -62,7 +63,7 @@ export async function findWrite(
   const found = await Promise.all(
     failover.serving.map(async (region) => {
       const abort = new AbortController();
-      const cancel = failover.clock.after(lookupMillis, () => abort.abort());
+      const cancel = startTimeLimit(failover.clock, lookupMillis, () => abort.abort());
       try {
         const lookUp = () => region.writeStatus(mutationId, { signal: abort.signal });
         return await retryCall(lookUp, { isFinal: () => true, clock: failover.clock });

@@ -14,7 +14,6 @@
  */
 import type { EntityRef, TransactionResult, TransactionRun } from '@atoll/api/types.js';
 import { isPathOfRead } from '@atoll/core/sessions/conditions.js';
-import { sleep } from '../../clock.js';
 import { AtollError, RequestRejected } from '../../errors.js';
 import { backoffMillis } from '../../retry.js';
 import type { EncodedChange } from '../changes.js';
@@ -64,7 +63,7 @@ export async function commitRuns(context: SessionContext, runs: Runs): Promise<s
     else if (clock.monotonicMillis() > deadlineMillis) {
       const detail = `other requests keep changing what the transaction reads; it has run ${count} times. Retry the request with the same idempotency key`;
       throw new AtollError('unavailable', detail, { retryable: true, cause: response });
-    } else await sleep(clock, backoffMillis(count, undefined, clock.fraction()));
+    } else await context.failover.sleep(backoffMillis(count, undefined, clock.fraction()));
   }
 }
 
