@@ -88,6 +88,7 @@ class Run {
       await this.finishCalls();
       this.at(0, () => this.close());
     }
+    await world.until(() => this.history.close !== undefined, 'the client is closed', 30 * callMillisMax);
     // A slow region can still store a write whose call has ended.
     await world.advance(5_000);
     return this.history;
