@@ -83,7 +83,7 @@ export function invalidRequest(message: string): AtollError {
 
 export function clientClosed(): AtollError {
   const message =
-    'the client was closed, and this request has stored nothing; call close() after the last call and feed have ended';
+    'the client was closed, and this call has stored nothing; call close() after the last call and feed have ended';
   return new AtollError('client_closed', message, { retryable: false });
 }
 

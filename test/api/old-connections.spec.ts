@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { AtollClient } from '@atoll/client';
+import { RequestRejected, type AtollClient, type Problem } from '@atoll/client';
 import { createRegionClient } from '@atoll/client/admin';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
-const { client, doors, everywhere } = useTwoRegions(apiSchema);
+const { client, doors, everywhere, regionOf } = useTwoRegions(apiSchema);
 afterEach(() => void (doors.us.onConnection = undefined));
 
 const view = (atoll: AtollClient<typeof apiSchema>, id: string = randomUUID()) =>
@@ -36,6 +36,18 @@ describe('after a NAT has forgotten the connections', () => {
     doors.us.resetOpenConnectionsOnUse();
     const sale = atoll.session().stock.update(id, { units: { spend: 2 } });
     await expect(sale).rejects.toMatchObject({ code: 'insufficient_escrow' });
+  });
+
+  it('does not report a plain rejection if the retry is refused before the region looks for the first attempt', async () => {
+    const atoll = await connected();
+    const { change } = regionOf(atoll, 'us');
+    const denial = { code: 'permission_denied', detail: 'no', retryable: false, region: 'us' } as Problem;
+    regionOf(atoll, 'us').change = async (...call) => {
+      regionOf(atoll, 'us').change = () => Promise.reject(new RequestRejected(denial));
+      return change(...call);
+    };
+    doors.us.resetOpenConnectionsOnUse();
+    await expect(view(atoll)).rejects.toThrow('it is unknown whether us executed the request');
   });
 
   it('counts the first attempt as possibly stored, and leaves a region that stays away', async () => {

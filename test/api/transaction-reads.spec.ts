@@ -148,6 +148,17 @@ describe('a first run that reads stale data', { timeout: 60_000 }, () => {
     expect(calls.slice(4)).toEqual(['commit', 'strong 3 account', 'strong 1 wallet', 'commit']);
   });
 
+  it('is followed by a run that reads only when it is ready to', async () => {
+    const { a, other, fallBehind, run } = newBank();
+    await fallBehind();
+    let runs = 0;
+    await run(async (tx) => {
+      if (++runs < 5) await other.account.update(a, one);
+      await tx.account.read(a);
+    });
+    expect(runs).toBe(2);
+  });
+
   it('leaves no read for the next run to check, unless that run makes it too', async () => {
     const { a, b, other, fallBehind, run } = newBank();
     await fallBehind();

@@ -2,6 +2,14 @@ import { AtollError } from '../../errors.js';
 import { classifyFailure } from '../../retry.js';
 import { cutOffLeaderOf } from '../../routing/leader-detours.js';
 
+/** A region gives these errors before it looks for an earlier attempt. */
+const codesBeforeLookup: ReadonlySet<string> = new Set([
+  'unauthenticated',
+  'permission_denied',
+  'wrong_region',
+  'mutation_expired',
+]);
+
 /** The failed attempts of one command. */
 export class WriteAttempts {
   private readonly mayHaveStored = new Set<string>();
@@ -21,7 +29,7 @@ export class WriteAttempts {
     if (mayHaveExecuted && error.code !== 'no_majority') {
       this.mayHaveStored.add(region);
       this.uncertainError = error;
-    } else if (!retryable) this.mayHaveStored.delete(region);
+    } else if (!retryable && !codesBeforeLookup.has(error.code)) this.mayHaveStored.delete(region);
     if (this.ownError?.retryable !== false) this.ownError = error;
   }
 

@@ -14,7 +14,7 @@
  * replace. The region replays it if it is stored, and otherwise rejects it.
  */
 import type { EntityRef, TransactionChange } from '@atoll/api/types.js';
-import { AtollError, RequestRejected } from '../../errors.js';
+import { AtollError, clientClosed, RequestRejected } from '../../errors.js';
 import type { Failover } from '../../failover.js';
 import type { SessionSender } from '../session-sender.js';
 import { matches, NumberHolders, type Holder, type Target } from './number-holders.js';
@@ -144,6 +144,7 @@ export class WriteNumbers {
     const clashes = write.targets.some((target) => matches(target, holder));
     const isFutile = clashes && !this.begun.has(mutationId) && (await this.createsExisting(write));
     for (let waited = 0; clashes && !isFutile && !this.begun.has(mutationId); waited += pauseMillis) {
+      if (this.failover.isClosed) throw clientClosed();
       if (waited >= branchMillis) {
         this.reuse = takenEffect(
           `left out its write of ${type} "${id}", and would store another in its place`,
@@ -199,7 +200,7 @@ export class WriteNumbers {
       const { state, mutationId, type, id } = status;
       return state === 'discarded' ? undefined : { mutationId, type, id };
     } catch (error) {
-      if (error instanceof AtollError && !error.retryable) return undefined;
+      if (error instanceof RequestRejected && !error.retryable) return undefined;
       throw error;
     }
   }

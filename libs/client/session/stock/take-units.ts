@@ -40,7 +40,7 @@
  */
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
-import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
+import { AtollError, invalidRequest, OutcomeUnknown, RequestRejected } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
 import { checkedOptions } from '../check-arguments.js';
 import { attemptWork, checkSteps, type UnitSteps } from './attempt-work.js';
@@ -160,7 +160,11 @@ async function takeParts(
   // earlier spend.
   const mayBeRetry =
     earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
-  return holdAllOrNone(context, first, parts, { spent, mayBeRetry });
+  return holdAllOrNone(context, first, parts, { spent, mayBeRetry }).catch((error: unknown) => {
+    // That error would say that nothing is stored.
+    if (!(error instanceof AtollError) || error.code !== 'client_closed') throw error;
+    throw new OutcomeUnknown(purpose, error, 'The client was closed, and the units stay taken');
+  });
 }
 
 /** Ends if the first part is rejected. */

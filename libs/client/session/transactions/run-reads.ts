@@ -23,25 +23,32 @@ export class RunReads {
   /** By `entityKey`. */
   private readonly requested = new Map<string, Promise<Read<unknown>>>();
 
-  /** @param likelyReads are requested at once; `undefined` in the first run */
+  /** @param likelyReads are requested with the first read; `undefined` in the first run */
   constructor(
     private readonly context: SessionContext,
     private readonly maxWaitMillis: number | undefined,
-    likelyReads: readonly EntityRef[] | undefined,
+    private likelyReads: readonly EntityRef[] | undefined,
   ) {
     this.isLocal = likelyReads === undefined;
-    // This run may not need them. If it does, it gets their errors.
-    for (const [type, entities] of groupBy(likelyReads ?? [], (entity) => entity.type))
-      void Promise.allSettled(
-        this.read(
-          type,
-          entities.map(({ id }) => id),
-        ),
-      );
   }
 
   /** @returns one read per id */
   read(type: string, ids: readonly string[]): readonly Promise<Read<unknown>>[] {
+    // Not earlier: the function may begin with slow work, during which the entities change again. It may not
+    // need them. If it does, it gets their errors.
+    const likely = groupBy(this.likelyReads ?? [], (entity) => entity.type);
+    this.likelyReads = undefined;
+    for (const [other, entities] of likely)
+      void Promise.allSettled(
+        this.request(
+          other,
+          entities.map(({ id }) => id),
+        ),
+      );
+    return this.request(type, ids);
+  }
+
+  private request(type: string, ids: readonly string[]): readonly Promise<Read<unknown>>[] {
     const missing = [...new Set(ids)].filter((id) => !this.requested.has(entityKey({ type, id })));
     const reading = this.context.runs.outside(() => this.send(type, missing));
     for (const [index, id] of missing.entries())
