@@ -537,6 +537,16 @@ describe('a transaction function whose nearest region has missed a write', () =>
     expect(await countEdit(deployment, deployment.client(['eu']).session())).toEqual([0, 1]);
   });
 
+  it('hides the rejection of a write that a stale read has caused', async () => {
+    const deployment = await afterCut();
+    await deployment.promptly(edit(deployment.client(['us']).session()));
+    const session = deployment.client().session();
+    const result = session.transact('u', 'stray', async (tx) =>
+      (await tx.user.read('u:1')).value ? 'fresh' : tx.user.update('elsewhere:1', { name: 'a' }),
+    );
+    expect(await deployment.world.run(result)).toBe('fresh');
+  });
+
   it.each([
     ['a new session', false, [0, 1]],
     ['the session of that write', true, [1]],

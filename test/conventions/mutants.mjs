@@ -242,8 +242,8 @@ export const mutants = [
     file: 'libs/client/session/transactions/commit-runs.ts',
     find: "[() => send([], { reads, result: '' })]",
     replace: "[() => send([], { reads: [], result: '' })]",
-    spec: 'test/api/transaction-reads.spec.ts',
-    test: 'does not give the caller a write to another partition',
+    spec: 'libs/client/cut-link.spec.ts',
+    test: 'hides the rejection of a write that a stale read has caused',
   },
   {
     rule: '\u00a78',
