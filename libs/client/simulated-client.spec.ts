@@ -19,11 +19,11 @@ describe('the client', () => {
       {
         shareRequests: false,
         callers: [
-          { atMillis: 0, chain: ['write'], count: 200 },
-          { atMillis: 700, chain: ['write'], count: 1 },
-          { atMillis: 700, chain: ['read', 'write'], count: 1 },
+          { atMillis: 0, chain: ['write'], count: 600 },
+          { atMillis: 300, chain: ['write'], count: 1 },
+          { atMillis: 300, chain: ['read', 'write'], count: 1 },
         ],
-        stalls: [{ atMillis: 1, millis: 2_000, turns: 1, phase: 'immediates' }],
+        stalls: [{ atMillis: 1, millis: 700, turns: 1, phase: 'immediates' }],
       },
     ],
     [
@@ -45,6 +45,8 @@ describe('the client', () => {
       'sheds calls for a slow region although its caller is always busy',
       {
         ...overload,
+        // The region reports no queue.
+        capacity: Infinity,
         stalls: [{ atMillis: 0, millis: 100, turns: 60, phase: 'immediates' }],
         troubles: [{ kind: 'slow', region: 'us', atMillis: 0, millis: 9_000, delayMillis: 600 }],
       },
