@@ -4,7 +4,7 @@ import { newMutationId } from '@atoll/client';
 import { eraseEntity } from '@atoll/client/admin';
 import type { SyncChange, SyncResult } from '@atoll/client/internal';
 import { LiveService } from '@atoll/nestjs/internal';
-import { counter, defineAtoll, entity, lastWriterWins, addWinsSet } from '@atoll/schema';
+import { counter, defineAtoll, entity, lastWriterWins, addWinsSet, removeWinsSet } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
 const fields = { name: lastWriterWins(z.string()), logins: counter(), roles: addWinsSet() };
@@ -17,7 +17,7 @@ const { client, regionOf, everywhere } = useTwoRegions(
         fields: { ...fields, name: lastWriterWins(z.string(), { required: true }) },
         onDelete: 'delete-wins',
       }),
-      cart: entity({ fields }),
+      cart: entity({ fields: { ...fields, blocked: removeWinsSet() } }),
       user: entity({ fields, ...strong }),
       author: entity({ fields, ...strong, unique: { fields: ['name'], claims: 'claim' } }),
       claim: entity({ fields: { owner: lastWriterWins(z.string()) }, ...strong }),
@@ -95,6 +95,14 @@ describe('an entity of an update-wins type', () => {
     const { entities } = await deleted('cart', 'again');
     await entities.update('again', login);
     expect((await entities.read('again')).value).toMatchObject({ logins: 1 });
+  });
+
+  it('stays erased after a removal and a delete', async () => {
+    const { session, entities } = await deleted('cart', 'emptied');
+    await erase('cart', 'emptied');
+    await session.cart.update('emptied', { roles: { remove: ['admin'] }, blocked: { remove: ['spam'] } });
+    await entities.delete('emptied');
+    await expect(entities.update('emptied', login)).rejects.toMatchObject(wasErased);
   });
 
   it('stays erased until it is created, even if a delete follows the erasure', async () => {

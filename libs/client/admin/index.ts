@@ -6,5 +6,5 @@ export * from './browser.js';
 export { awaitConvergence, NotConverged, type QuarantinedEvents } from '../convergence.js';
 export type { Feed } from '../feeds/open-feed.js';
 export type { ExpectedDeployment } from '../http/http-connection.js';
-export * from '../region-client.js';
+export { createRegionClient, type RegionClient, type RegionClientOptions } from '../region-client.js';
 export type * from '@atoll/api/types.js';

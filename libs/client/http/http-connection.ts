@@ -72,6 +72,7 @@ export interface HttpConnection {
   close(): void;
 }
 
+/** Where a connection leads, and who must respond there. */
 export interface HttpAddress {
   /** The base URL, for example `http://127.0.0.1:7410`. A path in it is a prefix of all requests. */
   readonly url: string;

@@ -83,6 +83,7 @@ export interface TimedConnection {
   close(): void;
 }
 
+/** Connects to one address, with the access token and the time limits of each call. */
 export function connectTimed(
   address: HttpAddress,
   tokenSource?: TokenSource,

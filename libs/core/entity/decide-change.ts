@@ -18,7 +18,7 @@ import {
   type DeclaredField,
 } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
-import { addsSomething, isDeclared, type EntityType } from './entity-type.js';
+import { addsSomething, isBookkeeping, isDeclared, type EntityType } from './entity-type.js';
 import { findLastingDelete } from './lasting-delete.js';
 import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
 import {
@@ -213,7 +213,13 @@ export function decideChange(
     changes.push(carried === undefined ? written : { ...written, carried });
   }
   const accepted: AcceptedChanges = { kind: 'accepted', changes, hasEffect };
-  if (exists || command.isRestoring || !addsSomething({ changes })) return accepted;
+  if (exists) return accepted;
+  if (!addsSomething({ changes })) {
+    // Nothing is left to remove. A stored removal would look like data of an entity that was created again.
+    const isErased = findLastingDelete(type, state) === 'erased' && !isBookkeeping({ changes });
+    return isErased ? { kind: 'accepted', changes: [], hasEffect: false } : accepted;
+  }
+  if (command.isRestoring) return accepted;
   return checkLastingDelete(type, state, command) ?? checkRequired(type, changes) ?? accepted;
 }
 
