@@ -35,13 +35,13 @@ const addLine: Edit = async (carts, { id, cart }, item) => {
   return { ...cart, lines: { ...cart.lines, [item]: (cart.lines[item] ?? 0) + 1 } };
 };
 const removeLine: Edit = async (carts, { id, cart }, item) => {
-  await carts.update(id, { lines: { removeKeys: item } });
+  await carts.update(id, { lines: { removeKeys: [item] } });
   return { ...cart, lines: Object.fromEntries(Object.entries(cart.lines).filter(([key]) => key !== item)) };
 };
 const toggleSaved: Edit = async (carts, { id, cart }, item) => {
   const others = cart.saved.filter((other) => other !== item);
   const isSaved = cart.saved.includes(item);
-  await carts.update(id, { saved: isSaved ? { remove: item } : { add: item } });
+  await carts.update(id, { saved: isSaved ? { remove: [item] } : { add: [item] } });
   return { ...cart, saved: isSaved ? others : [...others, item].sort() };
 };
 const toggleGift: Edit = async (carts, { id, cart }) => {

@@ -32,14 +32,14 @@ type Write = (session: Shopper, id: string) => Promise<unknown>;
 
 const notCaughtUp = { code: 'not_caught_up', retryable: true };
 const addAll = {
-  items: { add: 'tea' },
+  items: { add: ['tea'] },
   lines: { at: { tea: { increment: 2 } } },
-  lists: { at: { later: { add: 'tea' } } },
+  lists: { at: { later: { add: ['tea'] } } },
   options: { at: { wrap: true } },
   gift: true,
   views: { increment: 1 },
 } as const;
-const removeTea = { items: { remove: 'tea' } } as const;
+const removeTea = { items: { remove: ['tea'] } } as const;
 
 let idCount = 0;
 function newIdInShard(shard: number): string {
@@ -85,8 +85,8 @@ const save =
 const removals: Readonly<Record<string, Write>> = {
   'a delete': ({ cart }, id) => cart.delete(id),
   'the removal of an element': update(removeTea),
-  'the removal of a key': update({ lines: { removeKeys: 'tea' } }),
-  'a removal inside a map': update({ lists: { at: { later: { remove: 'tea' } } } }),
+  'the removal of a key': update({ lines: { removeKeys: ['tea'] } }),
+  'a removal inside a map': update({ lists: { at: { later: { remove: ['tea'] } } } }),
   'a removal beside other operations': update({ ...removeTea, isOpen: true, views: { increment: 1 } }),
   'a flag that is switched off': update({ gift: false }),
   'a flag in a map that is switched off': update({ options: { at: { wrap: false } } }),

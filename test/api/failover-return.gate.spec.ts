@@ -14,7 +14,7 @@ async function failedOverClient() {
   const atoll = client('eu', { connectMillis: 30_000 });
   servers.cut();
   await doors.eu.close();
-  await atoll.session().cart.update('1', { items: { add: 'tea' } });
+  await atoll.session().cart.update('1', { items: { add: ['tea'] } });
   await doors.eu.open();
   const eu = regionOf(atoll, 'eu');
   const asked = vi.spyOn(eu, 'awaitBarrier');
@@ -56,7 +56,7 @@ describe('a client whose nearest region serves again', { timeout: 60_000 }, () =
     const { atoll, nextRegion } = await failedOverClient();
     servers.delay(2_500);
     servers.heal();
-    const write = async () => (await atoll.session().cart.update('1', { items: { add: 'tea' } })).region;
+    const write = async () => (await atoll.session().cart.update('1', { items: { add: ['tea'] } })).region;
     await expect.poll(write, poll).toBe('eu');
     servers.delay(5);
     expect(await nextRegion()).toBe('eu');

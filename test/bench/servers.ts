@@ -9,7 +9,6 @@ import {
   type StackRegion,
 } from '@atoll/devstack/stack.js';
 import { freePort } from '../api/free-port.js';
-import type { Scale } from './benchmark.js';
 import { treeCpuMicros } from './machine.js';
 
 /** Postgres and Kafka of three regions, for all benchmarks of a run. */
@@ -50,7 +49,7 @@ interface ServerUsage {
 export async function openServers(
   descriptor: StackDescriptor | undefined,
   progress: (step: string) => void,
-  scale: Scale = 'smoke',
+  scale: 'smoke' | 'full' = 'smoke',
 ): Promise<BenchServers> {
   if (descriptor !== undefined) return serversOf(attachStack(descriptor), () => Promise.resolve());
   const stack = await startStack({

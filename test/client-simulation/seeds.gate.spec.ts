@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { collect } from '../collect.js';
 import { sized } from '../scenario-size.js';
 import { violationsOfSeeds } from './run-seeds.js';
 
@@ -9,5 +10,5 @@ const { first, count } = sized({
 });
 
 it(`the client keeps its promises in ${count} runs, from seed ${first}`, async () => {
-  expect(await Array.fromAsync(violationsOfSeeds(first, count))).toEqual([]);
+  expect(await collect(violationsOfSeeds(first, count))).toEqual([]);
 });

@@ -1,11 +1,12 @@
 import { expect, it } from 'vitest';
+import { collect } from '../collect.js';
 import { describeCall } from './checks.js';
 import { runScenario } from './run-scenario.js';
 import { violationsOfSeeds } from './run-seeds.js';
 import { drawScenario } from './scenario.js';
 
 it('holds for a few seeds', async () => {
-  expect(await Array.fromAsync(violationsOfSeeds(1, 8))).toEqual([]);
+  expect(await collect(violationsOfSeeds(1, 8))).toEqual([]);
 });
 
 it('reproduces a run exactly for the same seed', async () => {

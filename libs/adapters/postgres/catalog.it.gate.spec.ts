@@ -38,7 +38,7 @@ async function problemsOfDoctor(types: EntityTypes) {
 
 const fields = { note: lastWriterWins(z.string()), tags: addWinsSet() };
 
-function declared(options: Partial<Omit<EntityOptions<Fields>, 'publish'>> = {}): EntityTypes {
+function declared(options: Partial<Omit<EntityOptions<Fields>, 'publish' | 'unique'>> = {}): EntityTypes {
   return defineAtoll({ entities: { cart: entity({ fields, ...options }) } }).entityTypes;
 }
 

@@ -157,7 +157,7 @@ describe('unique values', { timeout: 60_000 }, () => {
     });
     expect(await ownerOf('erased')).toBeUndefined();
     await users.create('u:next', { email: 'erased' });
-    await atoll.session().user.create('u:imported', { email: 'erased' }, { restoring: true });
+    await atoll.session().user.update('u:imported', { email: 'erased' }, { restoring: true });
     await users.delete('u:imported');
     expect(await ownerOf('erased')).toBe('u:next');
   });
@@ -210,7 +210,7 @@ const strong = { consistency: 'strong' } as const;
 
 describe('a region', { timeout: 60_000 }, () => {
   const owner = { type: 'user', id: 'f:1' } as const;
-  const claim = (id: string, ownerId = owner.id) =>
+  const claim = (id: string, ownerId: string = owner.id) =>
     ({ type: 'claim', id, update: { owner: ownerId } }) as const;
   const rename = { ...owner, update: { name: 'a' } } as const;
   beforeAll(
@@ -258,10 +258,16 @@ describe('a region', { timeout: 60_000 }, () => {
     const operations = [{ field: 'name', op: 'set', value: 'a' }];
     const ofClaim = { type: 'claim', id: 'f:b', operations: [{ field: 'owner', op: 'set', value: 'f:1' }] };
     const rejected = { ok: false, error: { code: 'invalid_value' } };
-    expect((await us.batch([{ ...owner, operations }, ofClaim])).outcomes).toMatchObject([
-      rejected,
-      { ok: true },
-    ]);
+    expect(
+      (
+        await us.batch(
+          [{ ...owner, operations }, ofClaim].map((change) => ({
+            ...change,
+            mutationId: newMutationId('us'),
+          })),
+        )
+      ).outcomes,
+    ).toMatchObject([rejected, { ok: true }]);
     expect((await us.dryRun([{ ...owner, changes: [{ operations }] }])).outcomes).toMatchObject([rejected]);
   });
 });

@@ -3,14 +3,14 @@
  * removal, and the write returns later. So a removal always carries the session's tokens for its shard, while
  * other writes continue without them.
  */
+import type { TransactionChange } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { Operation, PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { innermost, needsResolution, resolveOperation } from '@atoll/core/policies/resolve-operation.js';
 import { RequestRejected } from '../../errors.js';
-import type { EncodedChange } from '../changes.js';
+import type { RegionTypes } from '../../region-types.js';
 import { innermostOf } from '../operations-of.js';
-import type { ClientContext } from '../session-context.js';
 
 /**
  * A splice is not among them: it needs the version that it is based on, and deletes only characters of that
@@ -19,9 +19,14 @@ import type { ClientContext } from '../session-context.js';
 const removingOps: ReadonlySet<unknown> = new Set(['remove', 'disable', 'reset']);
 
 /** True if one of the changes deletes, removes or resets something. It may have to read the schema. */
-export async function hasRemoval(client: ClientContext, changes: readonly EncodedChange[]): Promise<boolean> {
+export async function hasRemoval(
+  client: { readonly types: RegionTypes },
+  changes: readonly TransactionChange[],
+): Promise<boolean> {
   // A creation has nothing to remove.
-  for (const { type, kind, operations } of changes.filter(({ ifNoneMatch }) => ifNoneMatch === undefined)) {
+  for (const { type, kind, operations = [] } of changes.filter(
+    ({ ifNoneMatch }) => ifNoneMatch === undefined,
+  )) {
     const ops = operations.map((operation) => innermostOf(operation).inner['op']);
     if (kind === 'delete' || ops.some((op) => removingOps.has(op))) return true;
     // The meaning of `set` depends on the policy.

@@ -16,7 +16,7 @@ const fails = (call: Promise<unknown>) => expect(call).rejects.toMatchObject({ r
 
 async function idsBelow(type: 'item' | 'user', prefix: string) {
   const ids: string[] = [];
-  for await (const { id } of other()[type].listAll()) if (id.startsWith(`${prefix}-`)) ids.push(id);
+  for await (const { id } of other()[type as 'item'].listAll()) if (id.startsWith(`${prefix}-`)) ids.push(id);
   return ids;
 }
 
