@@ -1,5 +1,7 @@
 /** The regions respond at once, and the caller computes. Both use real sockets and real time. */
 import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { sessionLengthMax } from '@atoll/api/limits.js';
@@ -8,6 +10,7 @@ import type { apiSchema } from '@atoll/test/api/schema.js';
 import { connectAtoll } from './connect-atoll.js';
 import type { AtollError } from './errors.js';
 import { createRegionClient } from './region-client.js';
+import { callHttp } from './session/call-service.js';
 
 /**
  * A thread, because a server in this event loop would stall with the caller. The first part of a path names
@@ -100,4 +103,18 @@ it('a session joins the tokens that arrive while it joins others', async () => {
     return cart.update(`twice-${index}`, { views: { increment: 1 } });
   });
   expect(await outcomesOf(chains)).toEqual({ eu: 500 });
+});
+
+it('a session with many parallel writes sends another service a token that fits into its headers', async () => {
+  const service = createServer((_, response) => response.end());
+  onTestFinished(() => void service.close());
+  await once(service.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(service.address() as AddressInfo).port}`;
+  const session = connect().session();
+  const chains = Array.from({ length: 300 }, async (_, index) => {
+    const written = await session.cart.update(`call-${index}`, { views: { increment: 1 } });
+    await callHttp(session, `call ${index}`, url);
+    return written;
+  });
+  expect(await outcomesOf(chains)).toEqual({ eu: 300 });
 });

@@ -122,7 +122,10 @@ export async function callService<T extends ServiceResponse>(
   const { steps, sender, calls } = sessionContextOf(session);
   const text = sender.canBeRetried ? comparableText(content) : '';
   const call = async (): Promise<T> => {
-    const headers = session.headersFor(purpose);
+    // The key depends on the order of the calls, so it is taken before the wait.
+    let headers = session.headersFor(purpose);
+    const given = headers['atoll-session'];
+    if (given) headers = { ...headers, 'atoll-session': await calls.fitHeader(given) };
     try {
       const response = await send(headers);
       const { token, failure } = response;

@@ -45,6 +45,9 @@ const catchUpMillis = 500;
 /** A region keeps its tokens below this length where it can. Services pass them on in headers. */
 const shortTokenLength = 2_048;
 
+/** Proxies reject a longer header of a request, and Node rejects twice as much in all headers. */
+const sentTokenLengthMax = 8_000;
+
 /** A region that has rejected the tokens of a call would reject their join too. */
 const badTokenCodes: ReadonlySet<string> = new Set(['invalid_session', 'session_lost_writes']);
 
@@ -109,15 +112,36 @@ export class SessionCalls {
     } finally {
       this.runningCalls -= 1;
       if ((this.runningCalls === 0 || hasFailed) && !hasBadTokens && this.hasLongHeader)
-        await Promise.all(this.header.sessions().map((session) => session.shorten()));
+        await this.shortenHeader();
     }
+  }
+
+  /**
+   * The header for a call to another service. While many calls run, it has a token of each, so it is joined
+   * until it fits. If no region responds, it stays as it is.
+   */
+  async fitHeader(given: string): Promise<string> {
+    const { clock, timeoutMillis } = this.failover;
+    const deadlineMillis = clock.monotonicMillis() + timeoutMillis;
+    let header = given;
+    while (header.length > sentTokenLengthMax && clock.monotonicMillis() <= deadlineMillis) {
+      await this.shortenHeader();
+      const before = header;
+      header = this.header.read() ?? header;
+      if (header === before) break;
+    }
+    return header;
+  }
+
+  private shortenHeader(): Promise<unknown> {
+    return Promise.all(this.header.sessions().map((session) => session.shorten()));
   }
 
   private get hasLongHeader(): boolean {
     return (this.header.read()?.length ?? 0) > shortTokenLength;
   }
 
-  // eslint-disable-next-line no-unused-private-class-members -- `runCall` calls it on each session
+  // eslint-disable-next-line no-unused-private-class-members -- `shortenHeader` calls it on each session
   private shorten(): Promise<void> {
     this.shortening ??= shortenTokens(
       this.failover,
