@@ -1,8 +1,10 @@
 import 'reflect-metadata';
 import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
@@ -11,7 +13,9 @@ import { Controller, Module, Param, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { GrpcMethod, Payload, Transport, type GrpcOptions } from '@nestjs/microservices';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { connectAtoll, type Session } from '@atoll/client';
+import { connectAtoll, NoResponse, type Session } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
+import { combineRegions } from '@atoll/client/internal';
 import { ATOLL_CLIENT, AtollModule, AtollSession, type InjectedClient } from '@atoll/nestjs';
 import { build } from '../build.js';
 import { repositoryRoot } from '../paths.js';
@@ -30,6 +34,7 @@ beforeAll(async () => {
 afterAll(() => servers?.stop(), apiServerStartMillisMax);
 
 const view = { views: { increment: 1 } };
+const lost = new NoResponse('lost', true);
 
 describe('close()', () => {
   it('lets a script exit that has an open feed, a call that retries, and one that waits for its token', async () => {
@@ -80,6 +85,57 @@ describe('close()', () => {
       message: expect.stringMatching(/was closed.*may be stored/) as string,
     };
     expect(await ends).toMatchObject([{ reason }, { reason: { cause: reason } }]);
+  });
+
+  it.each([
+    ['before its response', (write: Promise<unknown>) => write.then(() => Promise.reject(lost))],
+    ['before the next write', (write: Promise<unknown>) => write],
+  ])('ends `retry` with an unknown outcome after a stored write, %s', async (_, finish) => {
+    const atoll = connectAtoll<Shop>({ regions, nearest: 'eu' });
+    const session = atoll.session({ request: { key: randomUUID(), user: 'ada', content: null } });
+    let runs = 0;
+    const retrying = session.retry('views', async () => {
+      runs += 1;
+      await finish(session.cart.update('retried', view).finally(() => atoll.close()));
+      await session.cart.update('next', view);
+    });
+    await expect(retrying).rejects.toMatchObject({ code: 'unavailable', retryable: true });
+    expect(runs).toBe(1);
+  });
+
+  it('ends `take` with an unknown outcome between two of its spends', async () => {
+    const eu = createRegionClient({ region: 'eu', url: regions.eu });
+    const units = ['tea', 'milk'].map((id) => ({ type: 'stock', id, field: 'units', by: 1 }));
+    for (const { type, id } of units)
+      await eu.change({ type, id }, { operations: [{ field: 'units', op: 'increment', by: 5 }] });
+    const change: typeof eu.change = (...given) => eu.change(...given).finally(() => eu.close());
+    const atoll = combineRegions<Shop>([{ ...eu, change }], { nearest: 'eu' });
+    onTestFinished(() => atoll.close());
+    const session = atoll.session({ request: { key: randomUUID(), user: 'ada', content: null } });
+    const taking = session.take('order', units, { work: async () => {}, isRejection: () => false });
+    await expect(taking).rejects.toMatchObject({
+      retryable: true,
+      message: expect.stringContaining('the units stay taken') as string,
+    });
+  });
+
+  it('fails no call of another client that waits for the same token function', async () => {
+    const [asked, token] = [Promise.withResolvers<void>(), Promise.withResolvers<string>()];
+    const options = {
+      regions,
+      nearest: 'eu',
+      timeoutMillis: 0,
+      token: () => (asked.resolve(), token.promise),
+    };
+    const [closed, open] = [connectAtoll<Shop>(options), connectAtoll<Shop>(options)];
+    onTestFinished(() => open.close());
+    const barriers = Promise.allSettled([closed.barrier(), open.barrier()]);
+    await asked.promise;
+    await nextTurn();
+    closed.close();
+    await nextTurn();
+    token.resolve('token');
+    expect(await barriers).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }]);
   });
 });
 

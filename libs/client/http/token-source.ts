@@ -25,6 +25,8 @@ const renewals = new WeakMap<TokenFunction, number>();
 /** All connections with the same function share its result. */
 const tokens = new WeakMap<TokenFunction, Promise<string>>();
 
+const askerClosed = new Error('the client was closed');
+
 /**
  * Sends a request with the last result of the function. After the status 401 it asks the function again, and
  * sends the request once more. A region executes nothing of a request that it rejects with that status.
@@ -36,11 +38,17 @@ export async function sendWithToken(
   source: TokenFunction,
   send: (token: string) => Promise<HttpStream>,
 ): Promise<HttpStream> {
-  const token = cachedToken(caller, source);
-  const response = await send(await token);
-  if (response.statusCode !== 401) return response;
-  response.resume();
-  return send(await cachedToken(caller, source, token));
+  try {
+    const token = cachedToken(caller, source);
+    const response = await send(await token);
+    if (response.statusCode !== 401) return response;
+    response.resume();
+    return await send(await cachedToken(caller, source, token));
+  } catch (error) {
+    // Another client has asked the same function, and was closed before the result. No region has failed.
+    if ((error as Error).cause !== askerClosed || caller.closed?.aborted) throw error;
+    return sendWithToken(caller, source, send);
+  }
 }
 
 /**
@@ -76,7 +84,7 @@ async function ask({ clock, closed }: Caller, source: TokenFunction): Promise<st
   const cancel = startTimeLimit(clock, tokenMillisMax, () =>
     fail(new Error(`no result within ${tokenMillisMax} ms`)),
   );
-  const onClose = () => fail(new Error('the client was closed'));
+  const onClose = () => fail(askerClosed);
   closed?.addEventListener('abort', onClose);
   try {
     // A file usually ends with a line break.

@@ -1,4 +1,4 @@
-import { invalidRequest } from '../errors.js';
+import { AtollError, invalidRequest, OutcomeUnknown } from '../errors.js';
 import { backoffMillis } from '../retry.js';
 import { checkedOptions, checkText } from './check-arguments.js';
 import type { SessionContext } from './session-context.js';
@@ -20,7 +20,14 @@ export async function retryWork<T>(
   const shouldRepeat = async (failedRuns: number): Promise<boolean> => {
     if (failedRuns === attempts) return false;
     await context.failover.sleep(backoffMillis(failedRuns, undefined, clock.fraction()));
-    return true;
+    return !context.failover.isClosed;
   };
-  return context.steps.run({ kind: 'retry', purpose, content: '' }, () => work(), shouldRepeat);
+  const wasClosed = context.failover.isClosed;
+  try {
+    return await context.steps.run({ kind: 'retry', purpose, content: '' }, () => work(), shouldRepeat);
+  } catch (error) {
+    // That error would say that nothing is stored, but an earlier write or run may be.
+    if (wasClosed || !(error instanceof AtollError) || error.code !== 'client_closed') throw error;
+    throw new OutcomeUnknown(purpose, error, 'The client was closed');
+  }
 }

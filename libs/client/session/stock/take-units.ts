@@ -149,7 +149,7 @@ async function takeParts(
 
   const { earlier, silentCount } = await findAny(context, parts.length > 1 ? [first] : [], 'spend');
   const soldOut = silentCount > 0 ? await findSoldOut(context, parts) : undefined;
-  const spent = soldOut ? [soldOut] : await spendAll(context, first, parts.slice(1));
+  const spent = soldOut ? [soldOut] : await spendAll(context, purpose, first, parts.slice(1));
   const rejection = rejectionAmong(spent);
   if (rejection?.code === 'mutation_reused') throw otherUnits(purpose, rejection);
   if (spent[0] instanceof AtollError) {
@@ -160,22 +160,28 @@ async function takeParts(
   // earlier spend.
   const mayBeRetry =
     earlier !== undefined || silentCount > 0 || takenAmong(spent).some((part) => part.isByEarlierAttempt);
-  return holdAllOrNone(context, first, parts, { spent, mayBeRetry }).catch((error: unknown) => {
-    // That error would say that nothing is stored.
+  return holdAllOrNone(context, first, parts, { spent, mayBeRetry }).catch(failWithUnits(purpose));
+}
+
+/** Replaces `client_closed` once units are taken, because that error says that nothing is stored. */
+function failWithUnits(purpose: string): (error: unknown) => never {
+  return (error) => {
     if (!(error instanceof AtollError) || error.code !== 'client_closed') throw error;
     throw new OutcomeUnknown(purpose, error, 'The client was closed, and the units stay taken');
-  });
+  };
 }
 
 /** Ends if the first part is rejected. */
 async function spendAll(
   context: SessionContext,
+  purpose: string,
   first: Part,
   others: readonly Part[],
 ): Promise<readonly Spent[]> {
   const taken = await spend(context, first, { holdsUnits: false });
   if (taken instanceof AtollError) return [taken];
-  return [taken, ...(await Promise.all(others.map((part) => spend(context, part))))];
+  const spending = Promise.all(others.map((part) => spend(context, part)));
+  return [taken, ...(await spending.catch(failWithUnits(purpose)))];
 }
 
 /**
