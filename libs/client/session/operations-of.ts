@@ -59,7 +59,7 @@ export function operationsOf(
   const convert = (field: string, write: unknown): readonly object[] => {
     if (isPlainObject(write) && isReceived?.(write))
       throw invalidRequest(
-        `field "${field}": an object that came with the request is not an operator; store it with { set: … }, or forward operations on purpose with change()`,
+        `field "${field}": an object that came with the request is not an operator; build the operator from its checked values, store it with { set: … }, or forward operations on purpose with change()`,
       );
     const given: Readonly<Record<string, unknown>> = isPlainObject(write)
       ? propertiesOf(write)
