@@ -120,7 +120,7 @@ it('ends a call when one process behind a load balancer stays silent, and anothe
 });
 
 it('keeps the feed of the only region after a late health request, until the region is not ready', async () => {
-  const { eu, failover } = await connect();
+  const { eu, failover, atoll } = await connect();
   let isOpen = false;
   const feed = followChanges(failover, {
     queryAfter: () => ({}),
@@ -128,7 +128,7 @@ it('keeps the feed of the only region after a late health request, until the reg
     onOpen: () => (isOpen = true),
     onClose: () => (isOpen = false),
   });
-  void feed.next();
+  const next = feed.next().catch((error: unknown) => error);
   (await eu.next()).write('id: 1\n\n');
   await until(() => isOpen);
   const late = await eu.next(1_000);
@@ -137,6 +137,8 @@ it('keeps the feed of the only region after a late health request, until the reg
   expect(isOpen).toBe(true);
   await pass(await eu.next(1_000), 503);
   await until(() => !isOpen);
+  atoll.close();
+  expect(await next).toMatchObject({ code: 'client_closed' });
 });
 
 it('reports a region as ready that needs a second for each health request', async () => {

@@ -176,7 +176,10 @@ describe('a live list', { timeout: 120_000 }, () => {
     await doors.us.close();
     await list.has('m1');
     await doors.us.open();
+    // The client returns only to a region that has caught up.
+    servers.heal();
     await expect.poll(async () => (await atoll.session().card.read('m1')).region, patience).toBe('us');
+    servers.cut();
     await move(writer, 'm2', 'moving');
     await list.has('m1', 'm2');
     expect(seen.feeds).toEqual(['us', 'eu']);
