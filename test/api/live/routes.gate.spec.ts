@@ -300,8 +300,11 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       ] as const) {
         for (const body of ['', '{', 'null', '[]', {}, ...malformed[route]])
           expect((await post(route, body)).statusCode, JSON.stringify(body)).toBe(400);
-        for (const type of ['text/plain', 'application/x-www-form-urlencoded', 'text/plain;application/json'])
+        for (const type of ['text/plain', 'application/x-www-form-urlencoded'])
           expect((await post(route, valid, { 'content-type': type })).statusCode, type).toBe(400);
+        // Newer versions of Fastify reject this invalid header themselves.
+        const disguised = await post(route, valid, { 'content-type': 'text/plain;application/json' });
+        expect([400, 415]).toContain(disguised.statusCode);
       }
       expect(await storedEvents(id)).toBe(0);
     });
