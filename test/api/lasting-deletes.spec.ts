@@ -4,7 +4,15 @@ import { newMutationId } from '@atoll/client';
 import { eraseEntity } from '@atoll/client/admin';
 import type { SyncChange, SyncResult } from '@atoll/client/internal';
 import { LiveService } from '@atoll/nestjs/internal';
-import { counter, defineAtoll, entity, lastWriterWins, addWinsSet, removeWinsSet } from '@atoll/schema';
+import {
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+  addWinsSet,
+  removeWinsSet,
+} from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
 const fields = { name: lastWriterWins(z.string()), logins: counter(), roles: addWinsSet() };
@@ -17,7 +25,7 @@ const { client, regionOf, everywhere } = useTwoRegions(
         fields: { ...fields, name: lastWriterWins(z.string(), { required: true }) },
         onDelete: 'delete-wins',
       }),
-      cart: entity({ fields: { ...fields, blocked: removeWinsSet() } }),
+      cart: entity({ fields: { ...fields, blocked: removeWinsSet(), credit: boundedCounter({ min: -3 }) } }),
       user: entity({ fields, ...strong }),
       author: entity({ fields, ...strong, unique: { fields: ['name'], claims: 'claim' } }),
       claim: entity({ fields: { owner: lastWriterWins(z.string()) }, ...strong }),
@@ -103,6 +111,14 @@ describe('an entity of an update-wins type', () => {
     await session.cart.update('emptied', { roles: { remove: ['admin'] }, blocked: { remove: ['spam'] } });
     await entities.delete('emptied');
     await expect(entities.update('emptied', login)).rejects.toMatchObject(wasErased);
+  });
+
+  it('stays erased after a delete and a spend, for which its region claims escrow', async () => {
+    const { session, entities } = await deleted('cart', 'claimed');
+    await erase('cart', 'claimed');
+    await entities.delete('claimed');
+    await expect(session.cart.update('claimed', { credit: { spend: 1 } })).rejects.toMatchObject(wasErased);
+    await expect(entities.update('claimed', login)).rejects.toMatchObject(wasErased);
   });
 
   it('stays erased until it is created, even if a delete follows the erasure', async () => {
