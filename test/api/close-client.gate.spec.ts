@@ -107,7 +107,11 @@ describe('close()', () => {
     const eu = createRegionClient({ region: 'eu', url: regions.eu });
     const units = ['tea', 'milk'].map((id) => ({ type: 'stock', id, field: 'units', by: 1 }));
     for (const { type, id } of units)
-      await eu.change({ type, id }, { operations: [{ field: 'units', op: 'increment', by: 5 }] });
+      await eu.change(
+        { type, id },
+        { operations: [{ field: 'units', op: 'increment', by: 5 }] },
+        { mutationId: randomUUID() },
+      );
     const change: typeof eu.change = (...given) => eu.change(...given).finally(() => eu.close());
     const atoll = combineRegions<Shop>([{ ...eu, change }], { nearest: 'eu' });
     onTestFinished(() => atoll.close());

@@ -439,7 +439,9 @@ describe('a mistake in a transaction function', { timeout: 60_000 }, () => {
       tx.account.create(a, { cents: 1 });
     });
     await expect(booking).rejects.toMatchObject(invalid);
-    await expect(booking).rejects.toThrow(/through tx, or before the function if a stale value is acceptable/);
+    await expect(booking).rejects.toThrow(
+      /through tx, or before the function if a stale value is acceptable/,
+    );
     expect(await centsOf(a)).toBeUndefined();
   });
 
