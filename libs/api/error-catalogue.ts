@@ -252,9 +252,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The mutation id is too old',
     meaning:
-      'The mutation id is older than the retention period, so the region cannot tell whether it has executed the write before.',
+      'The mutation id is older than the retention period, so the region cannot tell whether it has executed the write before. `expiredForMs`, if present, says how long ago the id expired.',
     whatToDo:
       'Read the entity to see whether an earlier attempt took effect. If not, send the write with a new mutation id.',
+    properties: ['expiredForMs'],
   },
   invalid_mutation_id: {
     httpStatus: 400,

@@ -66,6 +66,8 @@ export interface Problem extends Omit<Plain<z.output<typeof problem>>, 'type'> {
    * The effects that the change would undo, if the code is `precondition_failed` for the condition `seen`.
    */
   readonly unseen?: HistoryPage['entries'][number]['effects'];
+  /** How long ago the mutation id expired, if the code is `mutation_expired`. */
+  readonly expiredForMs?: number;
   /**
    * The progress of the index build, if the code is `index_not_ready`. `total` is the number of entities when
    * it began.

@@ -57,7 +57,7 @@ export { isAboutBody } from './session/batch.js';
 export type { Effect } from '@atoll/core/conflicts/unseen-effects.js';
 export { propertyOf } from '@atoll/core/encoding/json.js';
 export { parseJson } from '@atoll/core/encoding/parse-json.js';
-export { originOf } from '@atoll/core/events/mutation-id.js';
+export { mutationIdAheadMillisMax, originOf } from '@atoll/core/events/mutation-id.js';
 export { ownEventsMax, pathOfCondition } from '@atoll/core/sessions/conditions.js';
 export { definitionOf } from '@atoll/core/policies/definition-of.js';
 export type { ValueKind } from '@atoll/core/policies/policy-definition.js';

@@ -1,6 +1,12 @@
 /** Concurrent events with the forms of protocol version 2, and what they merge to. */
-import { expect, it } from 'vitest';
-import { addWinsMap, boundedCounter, growOnlyCounter, text } from '@atoll/core/crdt/policies.js';
+import { describe, expect, it } from 'vitest';
+import {
+  addWinsMap,
+  boundedCounter,
+  growOnlyCounter,
+  lastWriterWins,
+  text,
+} from '@atoll/core/crdt/policies.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { decodeEntity, encodeEntity } from '@atoll/core/entity/entity-state.js';
@@ -52,22 +58,41 @@ const histories: Record<string, () => readonly Event[]> = {
     }),
 };
 
-function merge(events: readonly Event[]) {
-  const state = replayLog(type, events);
-  return { events: events.map(encodeEvent), state: encodeEntity(state), value: entityValue(type, state) };
-}
+const withNotes = entityTypeOf({ notes: addWinsMap(lastWriterWins()) });
+const note = (region: number, value: string, ageMillis: number): HistoryStep[] => [
+  { kind: 'wait', region, millis: 9_000 },
+  {
+    kind: 'change',
+    region,
+    origin: region,
+    operations: [{ field: 'notes', op: 'at', key: 'a', then: { op: 'set', value } }],
+    observedLag: 9,
+    ageMillis,
+  },
+];
+const offlineSteps = [note(0, 'newest', 2_000), note(0, 'oldest', 15_000), note(1, 'between', 4_000)].flat();
 
-const merged = new Fixture('merged-events.json', () =>
-  Object.fromEntries(Object.entries(histories).map(([name, history]) => [name, merge(history())])),
-);
-
-it('writes the recorded events', async () => {
-  expect(await merged.produce(), advice.changed).toEqual(await merged.read());
-});
-
-it.for(merged.versions)('reads the events and the states of protocol version %s', async (version) => {
-  for (const recorded of Object.values(await merged.read(version))) {
-    expect(merge(recorded.events.map((event) => decodeEvent(event)!)), advice.unreadable).toEqual(recorded);
-    expect(encodeEntity(decodeEntity(recorded.state)), advice.unreadable).toEqual(recorded.state);
+describe.each([
+  ['merged-events.json', type, histories],
+  ['offline-changes.json', withNotes, { 'three ages': () => playHistory(withNotes, offlineSteps, 4) }],
+] as const)('%s', (file, ofType, played: typeof histories) => {
+  function merge(events: readonly Event[]) {
+    const state = replayLog(ofType, events);
+    return { events: events.map(encodeEvent), state: encodeEntity(state), value: entityValue(ofType, state) };
   }
+
+  const merged = new Fixture(file, () =>
+    Object.fromEntries(Object.entries(played).map(([name, history]) => [name, merge(history())])),
+  );
+
+  it('writes the recorded events', async () => {
+    expect(await merged.produce(), advice.changed).toEqual(await merged.read());
+  });
+
+  it.for(merged.versions)('reads the events and the states of protocol version %s', async (version) => {
+    for (const recorded of Object.values(await merged.read(version))) {
+      expect(merge(recorded.events.map((event) => decodeEvent(event)!)), advice.unreadable).toEqual(recorded);
+      expect(encodeEntity(decodeEntity(recorded.state)), advice.unreadable).toEqual(recorded.state);
+    }
+  });
 });

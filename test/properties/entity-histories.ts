@@ -30,6 +30,8 @@ export type NewCommand =
       readonly origin: number;
       readonly operations: readonly FieldOperation[];
       readonly observedLag: number | undefined;
+      /** How long the change has waited in its client. It needs `observedLag`. */
+      readonly ageMillis?: number;
     }
   | { readonly kind: 'delete'; readonly origin: number; readonly erases?: boolean };
 
@@ -196,6 +198,7 @@ interface Command {
   readonly digest: string;
   readonly operations: readonly FieldOperation[];
   readonly observedLag: number | undefined;
+  readonly ageMillis: number | undefined;
 }
 
 /**
@@ -261,6 +264,7 @@ function newCommand(step: NewCommand & { readonly idOf?: number }, commands: Com
       earlier?.mutation ?? `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
     operations: step.kind === 'delete' ? [] : step.operations,
     observedLag: step.kind === 'delete' ? undefined : step.observedLag,
+    ageMillis: step.kind === 'delete' ? undefined : step.ageMillis,
   };
   commands.push(command);
   return command;
@@ -290,6 +294,10 @@ function createEvent(
   const { kind, operations } = command;
   // A region would reject most splices with an old version. Policies must merge such events anyway.
   const basis = JSON.stringify(operations).includes('"op":"splice"') ? { dot, time, context } : stamp;
+  const delay =
+    command.ageMillis === undefined
+      ? undefined
+      : { madeMillis: Math.max(0, time.wallMillis - command.ageMillis), mayConflict: true };
   const decided = decideChange(
     type,
     state,
@@ -301,7 +309,7 @@ function createEvent(
       // A write that has seen a delete creates the entity again.
       conditions: { seen: context },
     },
-    { ...basis, mayWrite: () => region.isSwitched },
+    { ...basis, delay, mayWrite: () => region.isSwitched },
   );
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;

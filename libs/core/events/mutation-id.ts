@@ -8,6 +8,12 @@ export interface MutationOrigin {
 export const mutationIdLengthMax = 200;
 
 /**
+ * How far ahead of a region's clock a mutation id may have been created: another region creates it by its own
+ * clock.
+ */
+export const mutationIdAheadMillisMax = 3_600_000;
+
+/**
  * Parses the origin of a mutation id. `undefined` for a plain idempotency key, which has no origin. Every
  * region recognizes its retries too, but only while it keeps the record: the key has no time, so a later
  * retry cannot be rejected, and is executed as a new command (PROTOCOL §5).

@@ -13,6 +13,7 @@ export const ownProtocol: ProtocolRange = { version: 2, oldest: 1 };
 export const awaitedCorrections: readonly string[] = [
   'concurrent saves of a text keep both edits',
   'concurrent creations of a text, a bounded counter or a grow-only counter count once',
+  'an offline change of a browser loses against a newer value',
 ];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {

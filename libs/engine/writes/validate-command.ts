@@ -5,7 +5,7 @@ import { hasStrongType, type EntityTypes } from '@atoll/core/entity/entity-type.
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
 import { entityIdLengthMax, isEntityRef } from '@atoll/core/events/event-codec.js';
 import { entityKey, groupSizeMax, type EntityRef } from '@atoll/core/events/event.js';
-import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
+import { mutationIdAheadMillisMax, mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
 import { partitionKey, shardOfEntity } from '@atoll/core/events/sharding.js';
 import { pathOfRead } from '@atoll/core/sessions/conditions.js';
 import type { Clock } from '../ports/clock.js';
@@ -140,12 +140,6 @@ function partitionKeyOf({ type: name, id }: EntityRef, types: EntityTypes, path:
   return partitionKey(type.partitionBy, id);
 }
 
-/**
- * How far ahead of this region's clock a mutation id may have been created: another region creates it by its
- * own clock.
- */
-const mutationIdAheadMillisMax = 3_600_000;
-
 const clockAdvice =
   'correct the clock of the client. A test that fakes Date must restore it for the write, or give the request an idempotency key without a time, such as randomUUID()';
 
@@ -172,10 +166,12 @@ export function checkMutationId(
   // An idempotency key that the client has chosen contains no time, so its age is unknown.
   if (!origin) return;
   const now = clock.wallMillis();
-  if (origin.createdMillis <= Math.max(mutationHorizon.millis, now - timing.mutationRetentionMillis))
+  const horizonMillis = Math.max(mutationHorizon.millis, now - timing.mutationRetentionMillis);
+  if (origin.createdMillis <= horizonMillis)
     throw new OperatingError(
       'mutation_expired',
       `the mutation id is older than the retention of its record; the command was not executed. If the id is new: ${clockAdvice}`,
+      { properties: { expiredForMs: Math.floor(horizonMillis - origin.createdMillis) } },
     );
   if (origin.createdMillis > now + mutationIdAheadMillisMax)
     throw new OperatingError(

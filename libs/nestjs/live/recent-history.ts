@@ -3,6 +3,7 @@ import type { HistoryPage, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import {
   covers,
   groupBy,
+  mutationIdAheadMillisMax,
   originOf,
   ownEventsMax,
   parseJson,
@@ -25,6 +26,9 @@ interface Dot {
 interface RecentEvent extends Dot {
   /** Identifies the command. All attempts of one command have the same value. */
   readonly command: string;
+  /** Absent if the event was discarded. */
+  readonly mutationId: string | undefined;
+  readonly wallMillis: number;
   readonly context: Seen;
   /**
    * The places that the event affects, by kind of effect. A write also counts for the maps and the entity
@@ -37,6 +41,11 @@ interface RecentEvent extends Dot {
    */
   readonly toggled: ReadonlySet<string>;
 }
+
+/**
+ * `applied` is a version that this region is known to have. The leader of a strong type can be ahead of it.
+ */
+type Range = Readonly<Record<'above' | 'upTo' | 'applied', Seen>>;
 
 interface PageQuery {
   readonly limit: number;
@@ -53,6 +62,8 @@ export class RecentHistory {
   private readonly ownDots = new Map<string, Dot>();
   private readonly ownVersion: Record<string, number> = {};
   private spentBytes = 0;
+  /** Events up to this time may be missing, because they were compacted or erased. */
+  private compactedUntilMillis: number | undefined;
 
   constructor(
     own: SyncRequest['own'] = {},
@@ -92,35 +103,62 @@ export class RecentHistory {
   /**
    * The first of the effects that others have caused between two versions, and that still stands.
    *
-   * @param applied a version that this region is known to have. The leader of a strong type can be ahead of
-   *   it
    * @returns `unknown` if the events are compacted, too many, or not in this region yet
    */
-  async findOfOthers(
-    effects: readonly Effect[],
-    { above, upTo, applied }: Readonly<Record<'above' | 'upTo' | 'applied', Seen>>,
-  ): Promise<Effect | 'unknown' | undefined> {
+  async findOfOthers(effects: readonly Effect[], range: Range): Promise<Effect | 'unknown' | undefined> {
+    const { above } = range;
     if (covers(above, this.ownVersion)) return effects[0];
     if (this.spentBytes > historyBytesMax) return 'unknown';
+    const events = await this.eventsIn(range);
+    if (events === 'unknown') return events;
+    // Events that were read for an earlier change cost work again.
+    for (const { places } of events)
+      this.spentBytes += bytesPerPlace * (places.write.size + places.removal.size);
+    return this.findIn(events, effects, above);
+  }
+
+  /**
+   * An applied event with this mutation id.
+   *
+   * @param above a version from before the first attempt
+   * @param upTo a version that this region has
+   * @returns `unknown` if the events are compacted, erased or too many
+   */
+  async findAttempt(
+    mutationId: string,
+    above: Seen,
+    upTo: Seen,
+  ): Promise<RecentEvent | 'unknown' | undefined> {
+    // No region accepts an id before this time. That limits the search for a change without a version.
+    const sinceMillis = (originOf(mutationId)?.createdMillis ?? 0) - mutationIdAheadMillisMax;
+    const events = await this.eventsIn({ above, upTo, applied: upTo }, sinceMillis);
+    const found = [...this.events.values()].find((event) => event.mutationId === mutationId);
+    return found ?? (events === 'unknown' ? events : undefined);
+  }
+
+  /** Follows the events of each actor backwards. It may leave out those before `sinceMillis`. */
+  private async eventsIn(
+    { above, upTo, applied }: Range,
+    sinceMillis = 0,
+  ): Promise<readonly RecentEvent[] | 'unknown'> {
     const events: RecentEvent[] = [];
     let next: PageQuery | undefined = { limit: firstPageSize };
     for (const [actor, last] of Object.entries(upTo)) {
       for (let seq = last; seq > (above[actor] ?? 0);) {
         const event = this.events.get(keyOf({ actor, seq }));
         if (event) {
+          if (event.wallMillis < sinceMillis) break;
           events.push(event);
           seq = event.context[actor] ?? 0;
           continue;
         }
+        if (next === undefined && (this.compactedUntilMillis ?? Infinity) < sinceMillis) break;
         if (next === undefined || this.spentBytes > historyBytesMax) return 'unknown';
         if (next.after !== undefined && seq > (applied[actor] ?? 0)) return 'unknown';
         next = await this.load(next);
       }
     }
-    // Events that were read for an earlier change cost work again.
-    for (const { places } of events)
-      this.spentBytes += bytesPerPlace * (places.write.size + places.removal.size);
-    return this.findIn(events, effects, above);
+    return events;
   }
 
   private findIn(
@@ -160,9 +198,10 @@ export class RecentHistory {
 
   /** @returns the next page, if there is one */
   private async load(page: PageQuery): Promise<PageQuery | undefined> {
-    const { entries, next } = await this.readPage(page);
+    const { entries, next, compactedUntil } = await this.readPage(page);
+    if (compactedUntil) this.compactedUntilMillis = Date.parse(compactedUntil);
     this.spentBytes += JSON.stringify(entries).length;
-    for (const { dot, caller, mutationId, context, effects, state } of entries) {
+    for (const { dot, caller, mutationId, time, context, effects, state } of entries) {
       if (state === 'pending' || state === 'quarantined') continue;
       const pathsOf = (wanted: Effect['kind']) =>
         effects.filter(({ kind }) => kind === wanted).map(({ path }) => path);
@@ -177,7 +216,15 @@ export class RecentHistory {
       );
       // An idempotency key without a region can be used again for a later command.
       const command = originOf(mutationId) ? `${mutationId} ${caller}` : dot;
-      const event = { ...dotOf(dot), command, context, places, toggled };
+      const event = {
+        ...dotOf(dot),
+        command,
+        mutationId: state === 'discarded' ? undefined : mutationId,
+        wallMillis: time.wallMillis,
+        context,
+        places,
+        toggled,
+      };
       this.events.set(keyOf(event), event);
     }
     return next === null ? undefined : { limit: Math.min(pageSizeMax, 4 * page.limit), after: next };

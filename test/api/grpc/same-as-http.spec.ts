@@ -107,7 +107,7 @@ afterAll(async () => {
 /** Of the values that differ between any two responses, only the types remain. */
 function comparable({ body, headers }: ApiResponse): object {
   const stable = JSON.stringify(body, (name, value) => {
-    if (name === 'requestId' || name === 'stalenessMs') return typeof value;
+    if (['requestId', 'stalenessMs', 'expiredForMs'].includes(name)) return typeof value;
     return name === 'detail' ? value.replace(/\d+ ms/g, 'N ms') : value;
   });
   const names = ['atoll-region', 'atoll-session', 'etag', 'retry-after'];
@@ -275,6 +275,8 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
     await prepare('ChangeEntity', { path: cart('holder'), body: view, headers: numbered('holder') });
     await send('ChangeEntity', { path: cart('substitute'), body: view, headers: numbered('substitute') });
   },
+  // The id of the entity is also the key.
+  mutation_expired: (send) => sendChange(send, cart('us.01000000-0000-7000-8000-000000000000'), view),
   page_of_other_region: (send) => send('GetHistory', { path: cart('met'), query: { after: 'eu.1' } }),
   async session_lost_writes(send) {
     // A session token omits the events that all regions have.

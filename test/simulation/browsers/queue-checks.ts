@@ -31,7 +31,8 @@ interface QueuedChange {
  * path of the entity is `/`.
  *
  * It also checks that a write of `heading` leaves an unread value as a conflict, and no value that the
- * browser knew.
+ * browser knew. A write that has waited is later than the value that its user saw, and a strong one never
+ * replaces a newer value.
  */
 export class QueueChecks {
   private readonly type: EntityType;
@@ -94,12 +95,12 @@ export class QueueChecks {
   private checkHeading(event: Event, change: QueuedChange, log: readonly Event[]): void {
     const name = dotKey(event.dot);
     const left = (this.headingOf(event)?.carried ?? []) as readonly string[];
-    if (event.epoch !== undefined) {
-      if (left.length > 0) this.fail(`the strong write ${name} has left a conflict`);
-      return;
-    }
+    const isStrong = event.epoch !== undefined;
+    if (isStrong && left.length > 0) this.fail(`the strong write ${name} has left a conflict`);
+    const madeMillis = this.madeMillisOf(event);
+    const hasWaited = madeMillis < event.time.wallMillis;
     // A late request can store a rejected change after later ones.
-    if (change.isBlind || change.isRejected) return;
+    if (change.isRejected || ((isStrong || change.isBlind) && !hasWaited)) return;
     const past = withoutErased(log).filter(({ dot }) => includes(event.context, dot));
     const writes = past.filter((one) => this.headingOf(one) || one.kind === 'delete');
     for (const write of writes.filter(({ kind }) => kind === 'update')) {
@@ -114,11 +115,23 @@ export class QueueChecks {
       const isValue = writes.every(
         (other) => attempts.includes(other) || attempts.every(({ context }) => includes(context, other.dot)),
       );
-      if (!isValue || attempts.some((one) => isIn(change.seenMax, one))) continue;
+      if (!isValue) continue;
+      if (hasWaited && this.madeMillisOf(write) > madeMillis) {
+        this.world.tally('browser arrives after a newer value');
+        // Another attempt may show, which has its own time.
+        if (isKnown || (isStrong && attempts.length === 1))
+          this.fail(`${name} is older than ${dotKey(write.dot)}, which it replaces`);
+      }
+      if (isStrong || attempts.some((one) => isIn(change.seenMax, one))) continue;
       this.world.tally(isOwn ? 'browser overwrites its queued value' : 'browser overwrites an unread value');
       if (!isOwn && !isLeft)
         this.fail(`${name} has replaced ${dotKey(write.dot)} unread, without a conflict`);
     }
+  }
+
+  private madeMillisOf(event: Event): number {
+    const change = this.headingOf(event)?.change as { readonly madeMillis?: number } | undefined;
+    return change?.madeMillis ?? event.time.wallMillis;
   }
 
   private headingOf({ changes }: Event): Event['changes'][number] | undefined {
@@ -128,7 +141,10 @@ export class QueueChecks {
   /** At once, because a later event would excuse nearly every rejection. */
   private checkRejection(change: QueuedChange, code: string): void {
     const { world } = this;
-    const { user, seenMin, steps } = change;
+    const { user, steps } = change;
+    // A strong type rejects a `heading` that is older than a value which the user has not read.
+    const mayBeOutdated = code === 'unseen_write' && steps.some((step) => step.startsWith('+/heading/'));
+    const seenMin = (mayBeOutdated && change.readVersion) || change.seenMin;
     world.tally(code);
     const log = world.databases.flatMap((database) => logOf(database, this.entity));
     const unseen = log.filter((event) => !isIn(seenMin, event));
@@ -143,7 +159,7 @@ export class QueueChecks {
       const author = this.byMutationId.get(id);
       return author?.user !== user || !author.hasDot || author.isRejected || seenIds.has(id);
     });
-    if (!ofOthers.some((event) => this.mayWin(event, steps)))
+    if (!ofOthers.some((event) => this.mayWin(event, steps) || (mayBeOutdated && this.headingOf(event))))
       this.fail(`${steps.join()} of ${user} is rejected with ${code} for no reason`);
   }
 

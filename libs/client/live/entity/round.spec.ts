@@ -58,6 +58,11 @@ describe('a change', () => {
     ['keeps its key for a retry', [failed, { status: 502 }], { state: 'sent', key: 'key-1', tries: 2 }],
     ['counts no attempt that was not executed', [{ status: 429 }, behind], { state: 'sent', tries: 0 }],
     ['waits again if its key expired unused', [expired], { state: 'waiting', key: undefined }],
+    [
+      'waits again if its key expired, and the service knows that no attempt was stored',
+      [failed, result({ rejected: 'Too old.', code: 'mutation_expired', isNeverStored: true })],
+      { state: 'waiting', key: undefined, tries: 0 },
+    ],
     ['stays saved while the browser waits for a region', [stored, behind], { state: 'saved' }],
     ['is sent again to a region that is missing it', [stored, behindAfterWait], { state: 'sent' }],
     ['keeps its key after a failover', [stored, behindAfterWait, stored], { state: 'saved', key: 'key-1' }],

@@ -12,6 +12,14 @@ describe('last-writer-wins', () => {
     expect(lastWriterWins().value(lastWriterWins().initial())).toBeNull();
   });
 
+  it('reads the time at which a change was made only if it is a whole number of milliseconds', () => {
+    const { readChange } = lastWriterWins();
+    expect(readChange({ value: 'a', madeMillis: 0 })).toEqual({ value: 'a', madeMillis: 0 });
+    for (const madeMillis of [-1, 1.5, 2 ** 53, '1', null])
+      expect(readChange({ value: 'a', madeMillis })).toBeUndefined();
+    expect(readChange({ madeMillis: 1 })).toBeUndefined();
+  });
+
   it('replaces a write by one that had seen it', () => {
     scenario(lastWriterWins())
       .write('eu', set('red'))
