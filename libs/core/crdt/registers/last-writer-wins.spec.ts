@@ -12,6 +12,21 @@ describe('last-writer-wins', () => {
     expect(lastWriterWins().value(lastWriterWins().initial())).toBeNull();
   });
 
+  it('dates a change that has waited after the values that its user has read', () => {
+    const at = (wallMillis: number) => ({ wallMillis, counter: 0, actor: 'us~1' });
+    const state = [{ dot: { actor: 'us~1', seq: 1 }, time: at(500), value: 'earlier' }];
+    const decide = (isRead: boolean) =>
+      lastWriterWins().decide(state, set('mine'), {
+        dot: { actor: 'us~1', seq: 2 },
+        time: at(900),
+        hasObserved: false,
+        wasRead: () => isRead,
+        delay: { madeMillis: 100, mayConflict: true },
+      });
+    expect(decide(true)).toMatchObject({ change: { madeMillis: 501 } });
+    expect(decide(false)).toMatchObject({ change: { madeMillis: 100 }, carried: [expect.any(String)] });
+  });
+
   it('reads the time at which a change was made only if it is a whole number of milliseconds', () => {
     const { readChange } = lastWriterWins();
     expect(readChange({ value: 'a', madeMillis: 0 })).toEqual({ value: 'a', madeMillis: 0 });
