@@ -39,6 +39,10 @@ export default defineAtoll({
         due: multiValue(z.iso.date()),
         // How often the card was deleted or restored: see `isDeleted`.
         toggles: maxRegister(),
+        // The value of `toggles` at which an admin began to erase the card.
+        erasingAt: maxRegister(),
+        // The overwritten values that were restored, or that one user has dismissed.
+        settled: addWinsSet(),
       },
       indexes: { byBoard: { by: ['board'] }, byAssignee: { by: ['assignee'] } },
       onDelete: 'delete-wins',

@@ -1,7 +1,8 @@
 import { useState } from 'react';
+import { Alert, Rejections } from './alerts.js';
 import { Board } from './board.js';
 import { AddForm, Avatar } from './controls.js';
-import { live, me, newId, post, useLive, type Send } from './session.js';
+import { live, me, newId, post, requests, signOut, useLive, type Send } from './session.js';
 
 const states = {
   denied: 'Signed out',
@@ -12,15 +13,18 @@ const states = {
 };
 
 export default function App() {
-  const { state, pending, rejections } = useLive(live);
+  const { state: liveState, pending, rejections } = useLive(live);
+  const unsaved = pending + useLive(requests).length;
+  const state = liveState === 'fresh' && unsaved > 0 ? 'syncing' : liveState;
   const boards = useLive(live.board.list('byTeam', { where: { team: me.team } })).rows;
-  const [chosen, choose] = useState<string>();
+  const [current, choose] = useState<string>();
   const [problem, setProblem] = useState<string>();
-  const current = chosen ?? boards[0]?.id;
+  // The first board is chosen only once, because a new board can sort before it.
+  if (current === undefined && boards[0]) choose(boards[0].id);
 
-  const send: Send = async (path, values) => {
+  const send: Send = async (...request) => {
     setProblem(undefined);
-    const reason = await post(path, values);
+    const reason = await post(...request);
     if (reason !== undefined) setProblem(reason);
     return reason === undefined;
   };
@@ -28,11 +32,6 @@ export default function App() {
     const id = newId();
     live.board(id).update({ team: me.team, name });
     choose(id);
-  }
-  async function signOut() {
-    if (pending > 0 && !confirm('Discard the changes that are not saved?')) return;
-    await live.clear();
-    location.search = '';
   }
 
   return (
@@ -48,29 +47,18 @@ export default function App() {
         </nav>
         <output className={`state ${state}`}>
           {states[state]}
-          {state === 'offline' && pending > 0 && ` · ${pending} not saved`}
+          {unsaved > 0 && ` · ${unsaved} not saved`}
         </output>
         <Avatar id={me.id} /> {me.name}
-        <button onClick={() => void signOut()}>Sign out</button>
+        <button onClick={() => void signOut().catch(() => setProblem('Signing out has failed. Try again.'))}>
+          Sign out
+        </button>
       </header>
       {current && <Board key={current} id={current} boards={boards} send={send} />}
       <div className="alerts" role="alert">
         {problem && <Alert reason={problem} dismiss={() => setProblem(undefined)} />}
-        {rejections.map(({ id, reason, text, dismiss }) => (
-          <Alert key={id} reason={reason} text={text} dismiss={dismiss} />
-        ))}
+        <Rejections rejections={rejections} />
       </div>
     </>
-  );
-}
-
-function Alert({ reason, text, dismiss }: { reason: string; text?: string; dismiss: () => void }) {
-  return (
-    <div>
-      <p>
-        <b>Not saved.</b> {reason} {text && <q>{text}</q>}
-      </p>
-      <button onClick={dismiss}>OK</button>
-    </div>
   );
 }

@@ -3,7 +3,7 @@ import type { Row } from '@atoll/client/live';
 import type { EntityValue } from '@atoll/schema';
 import { isDeleted, type Boards, type Card } from '../model.js';
 import { CardDetails } from './card-details.js';
-import { CardTile, Columns } from './columns.js';
+import { CardTile, Columns, UnsavedMark } from './columns.js';
 import { AddForm } from './controls.js';
 import { live, me, useLive, type Send } from './session.js';
 
@@ -43,6 +43,9 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
         {team && (
           <small className="quota">{`Team: ${team.quota - team.cardsLeft.value} of ${team.quota} cards`}</small>
         )}
+        {state === 'offline' && rows.length === 0 && (
+          <small>Cards may be missing while you are offline.</small>
+        )}
         {hasMore && <button onClick={list.loadMore}>Load more</button>}
         {!isMine && <AddForm label="Add a column" onAdd={addColumn} />}
         <button aria-pressed={showsDeleted} onClick={() => setShowsDeleted(!showsDeleted)}>
@@ -50,9 +53,7 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
         </button>
       </div>
       <div className="columns">
-        {state === 'offline' && rows.length === 0 ? (
-          <p>These cards are loaded when you are online again.</p>
-        ) : showsDeleted ? (
+        {showsDeleted ? (
           <DeletedCards cards={deleted} send={send} />
         ) : isMine ? (
           boards.map(({ id, value: { name } }) => (
@@ -80,7 +81,7 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
 
 function DeletedCards({ cards, send }: { cards: readonly Row<Card>[]; send: Send }) {
   const erase = ({ id, value }: Row<Card>) =>
-    confirm(`Erase “${value.title}” and its history for ever?`) && void send(`/cards/${id}/erase`);
+    confirm(`Erase “${value.title}” and its history for ever?`) && void send(id, 'erase');
   return (
     <section className="deleted" aria-label="Deleted cards">
       <h2>{cards.length === 0 ? 'No card is deleted' : 'Deleted cards do not count against the quota'}</h2>
@@ -88,10 +89,11 @@ function DeletedCards({ cards, send }: { cards: readonly Row<Card>[]; send: Send
         {cards.map((card) => (
           <li key={card.id}>
             <span>{card.value.title}</span>
-            <button onClick={() => void send(`/cards/${card.id}/restore`)}>Restore</button>
+            <button onClick={() => void send(card.id, 'restore')}>Restore</button>
             <button className="danger" onClick={() => erase(card)}>
               Erase
             </button>
+            <UnsavedMark card={card} />
           </li>
         ))}
       </ul>

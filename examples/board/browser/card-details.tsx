@@ -1,10 +1,10 @@
-import { useEffect, useRef } from 'react';
+import { useEffect, useRef, type KeyboardEvent } from 'react';
 import { EditorView, keymap } from '@codemirror/view';
-import { yCollab } from 'y-codemirror.next';
+import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next';
 import type { Row } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
 import { users, type Card } from '../model.js';
-import { formatDay } from './controls.js';
+import { dueDays, formatDay } from './controls.js';
 import { OverwrittenValues } from './overwritten-values.js';
 import { live, me, useLive, type Send } from './session.js';
 
@@ -19,15 +19,20 @@ interface Props {
 
 export function CardDetails({ card: { id, value }, columns, close, send }: Props) {
   const { update } = live.card(id);
-  const { title, column, assignee, labels, votes, due } = value;
+  const { title, column, assignee, labels, votes } = value;
+  const days = dueDays(value);
   const hasVoted = votes.includes(me.id);
   function leave() {
     close();
     document.getElementById(id)?.focus();
   }
+  function onKeyDown({ key, keyCode, nativeEvent }: KeyboardEvent) {
+    // In an input method, Escape cancels the composition. Safari reports that only with the code 229.
+    if (key === 'Escape' && !nativeEvent.isComposing && keyCode !== 229) leave();
+  }
 
   return (
-    <section className="details" aria-label="Card" onKeyDown={({ key }) => key === 'Escape' && leave()}>
+    <section className="details" aria-label="Card" onKeyDown={onKeyDown}>
       <div className="row">
         <input
           className="title"
@@ -64,20 +69,20 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
             ))}
           </select>
         </label>
-        {due === null || typeof due === 'string' ? (
+        {days.length === 1 ? (
           <label>
             Due date
             <input
               type="date"
               max="9999-12-31"
-              value={due ?? ''}
+              value={days[0] ?? ''}
               onChange={({ target }) => update({ due: target.value || null })}
             />
           </label>
         ) : (
           <fieldset className="conflict">
             <legend>Due date: choose one</legend>
-            {due.siblings.map((day) => (
+            {days.map((day) => (
               <button key={day} onClick={() => update({ due: day })}>
                 {formatDay(day)}
               </button>
@@ -107,7 +112,7 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
         >
           Vote ({votes.length})
         </button>
-        <button className="danger" onClick={() => void send(`/cards/${id}/delete`)}>
+        <button className="danger" onClick={() => void send(id, 'delete')}>
           Delete
         </button>
       </div>
@@ -115,8 +120,8 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
   );
 }
 
-/** Left to the browser, Enter can insert two line breaks. */
-const enter = keymap.of([{ key: 'Enter', run: breakLine, shift: breakLine }]);
+/** Left to the browser, Enter can insert two line breaks, and undo misses pasted text. */
+const keys = keymap.of([...yUndoManagerKeymap, { key: 'Enter', run: breakLine, shift: breakLine }]);
 
 function breakLine(editor: EditorView): boolean {
   editor.dispatch(editor.state.replaceSelection('\n'), { scrollIntoView: true });
@@ -133,7 +138,7 @@ function Description({ id, saved }: { id: string; saved: string }) {
   useEffect(() => {
     if (!isLoaded) return;
     const label = EditorView.contentAttributes.of({ 'aria-label': 'Description' });
-    const extensions = [yCollab(text, null), enter, EditorView.lineWrapping, label];
+    const extensions = [yCollab(text, null), keys, EditorView.lineWrapping, label];
     const editor = new EditorView({ doc: text.toString(), extensions, parent: parent.current! });
     return () => editor.destroy();
   }, [text, isLoaded]);

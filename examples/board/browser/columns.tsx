@@ -1,9 +1,10 @@
 import { useState, type ComponentProps, type DragEvent, type KeyboardEvent } from 'react';
 import { flushSync } from 'react-dom';
 import type { Row } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
 import type { Card } from '../model.js';
-import { AddForm, Avatar, formatDay } from './controls.js';
-import { live, newId, type Send } from './session.js';
+import { AddForm, Avatar, dueDays, formatDay, Unsaved } from './controls.js';
+import { live, newId, requests, useLive, type Send } from './session.js';
 
 interface Props {
   board: string;
@@ -85,7 +86,7 @@ export function Columns({ board, names, cards, openId, open, send }: Props) {
       </ul>
       <AddForm
         label="Add a card"
-        onAdd={(title) => send('/cards', { id: newId(), board, column, rank: rankBefore(column), title })}
+        onAdd={(title) => send(newId(), 'add', { board, column, rank: rankBefore(column), title })}
       />
     </section>
   ));
@@ -94,7 +95,10 @@ export function Columns({ board, names, cards, openId, open, send }: Props) {
 type TileProps = ComponentProps<'li'> & { card: Row<Card>; isOpen: boolean };
 
 export function CardTile({ card, isOpen, ...props }: TileProps) {
-  const { title, labels, due, votes, assignee } = card.value;
+  const { title, labels, votes, assignee } = card.value;
+  const days = dueDays(card.value);
+  // A list has only the string of a text. This stores its document, so that it can be edited offline.
+  useLive(liveText(live.card(card.id), 'description'));
   return (
     <li className="card" {...props}>
       <button id={card.id} aria-expanded={isOpen}>
@@ -106,9 +110,10 @@ export function CardTile({ card, isOpen, ...props }: TileProps) {
             {label}
           </span>
         ))}
-        {typeof due === 'string' && <span>{formatDay(due)}</span>}
-        {due && typeof due === 'object' && (
-          <b className="conflict">{due.siblings.map(formatDay).join(' or ')}?</b>
+        {days.length > 1 ? (
+          <b className="conflict">{days.map(formatDay).join(' or ')}?</b>
+        ) : (
+          days[0] && <span>{formatDay(days[0])}</span>
         )}
         <span className="users">
           {votes.length > 0 && (
@@ -119,6 +124,11 @@ export function CardTile({ card, isOpen, ...props }: TileProps) {
           {assignee && <Avatar id={assignee} />}
         </span>
       </p>
+      <UnsavedMark card={card} />
     </li>
   );
+}
+
+export function UnsavedMark({ card }: { card: Row<Card> }) {
+  return (useLive(requests).includes(card.id) || card.pending > 0) && <Unsaved />;
 }

@@ -1,7 +1,7 @@
 import { lazy } from 'react';
 import { createRoot } from 'react-dom/client';
 import { findUser, users } from '../model.js';
-import { Avatar } from './controls.js';
+import { Avatar, ignoreStrayClicks } from './controls.js';
 
 // It connects when it is loaded, and needs a user for that.
 const App = lazy(() => import('./app.js'));
@@ -16,6 +16,10 @@ const signIn = (
     ))}
   </main>
 );
+
+ignoreStrayClicks();
+// Plain HTTP has no service workers, and a browser can deny them. The board then needs a network to open.
+navigator.serviceWorker?.register('/service-worker.js').catch(console.warn);
 
 const isSignedIn = findUser(new URLSearchParams(location.search).get('user')) !== undefined;
 createRoot(document.getElementById('root')!).render(isSignedIn ? <App /> : signIn);

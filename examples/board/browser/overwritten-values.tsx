@@ -4,7 +4,9 @@ import { live, me, token, useLive } from './session.js';
 
 /** A user who types causes no request per keystroke. */
 const pauseMillis = 500;
-const keyOf = ({ dot, field }: Overwritten) => `dismissed ${me.id} ${dot} ${field}`;
+/** The elements of `settled`. A restore ends the notice for all users, and a dismissal for one. */
+const restored = ({ dot, field }: Overwritten) => `${dot} ${field}`;
+const dismissed = (lost: Overwritten) => `${restored(lost)} ${me.id}`;
 
 /** Shows the values of a card that a later write has replaced unseen, and lets the user restore them. */
 export function OverwrittenValues({ id }: { id: string }) {
@@ -17,7 +19,7 @@ export function OverwrittenValues({ id }: { id: string }) {
     let timer = setTimeout(() => void load(), pauseMillis);
     async function load() {
       const loaded = await readOverwritten(id, request.signal).catch(() => undefined);
-      if (loaded) setValues(loaded.filter((lost) => !localStorage.getItem(keyOf(lost))));
+      if (loaded) setValues(loaded);
       else if (!request.signal.aborted) timer = setTimeout(() => void load(), 10 * pauseMillis);
     }
     return () => {
@@ -25,17 +27,14 @@ export function OverwrittenValues({ id }: { id: string }) {
       request.abort();
     };
   }, [id, card, state]);
-  function dismiss(lost: Overwritten) {
-    localStorage.setItem(keyOf(lost), 'true');
-    setValues(values.filter((other) => other !== lost));
-  }
-  function restore(lost: Overwritten) {
-    live.card(id).update({ [lost.field]: lost.value });
-    dismiss(lost);
-  }
+  const { update } = live.card(id);
+  const dismiss = (lost: Overwritten) => update({ settled: { add: [dismissed(lost)] } });
+  const restore = (lost: Overwritten) =>
+    update({ [lost.field]: lost.value, settled: { add: [restored(lost)] } });
 
   return values
     .filter(({ field, value }) => card?.[field] !== value)
+    .filter((lost) => !card?.settled.some((key) => key === restored(lost) || key === dismissed(lost)))
     .map((lost) => {
       const { field, value } = lost;
       const text = field === 'assignee' ? (findUser(value)?.name ?? 'Nobody') : value;

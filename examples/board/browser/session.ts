@@ -2,6 +2,7 @@ import { useSyncExternalStore } from 'react';
 import { connectLive, type Subscribable } from '@atoll/client/live';
 import { findUser, type Boards } from '../model.js';
 
+// The address has the user, so an offline reload needs no request to find out who is signed in.
 export const me = findUser(new URLSearchParams(location.search).get('user'))!;
 export const token = { Authorization: `Bearer ${me.id}` };
 
@@ -9,21 +10,49 @@ export const live = connectLive<Boards>({ url: '/live', user: me.id, headers: ()
 export const useLive = <T>(source: Subscribable<T>) => useSyncExternalStore(source.subscribe, source.current);
 export const newId = () => `${me.team}:${crypto.randomUUID()}`;
 
-/**
- * Calls a route of the service, and retries the request while it can still succeed. Returns the reason for a
- * rejection.
- */
-export async function post(path: string, values = {}): Promise<string | undefined> {
+const pause = (millis: number) => new Promise((resolve) => setTimeout(resolve, millis));
+
+/** The cards with a request that has not ended. Unlike pending changes, requests do not survive a reload. */
+let busyCards: readonly string[] = [];
+const listeners = new Set<() => void>();
+export const requests: Subscribable<readonly string[]> = {
+  current: () => busyCards,
+  subscribe(listener) {
+    listeners.add(listener);
+    return () => listeners.delete(listener);
+  },
+};
+function setBusyCards(ids: readonly string[]) {
+  busyCards = ids;
+  for (const listener of listeners) listener();
+}
+addEventListener('beforeunload', (event) => busyCards.length > 0 && event.preventDefault());
+
+/** Calls a route of the service for one card. Returns the reason for a rejection. */
+export async function post(id: string, action: Action, values = {}): Promise<string | undefined> {
   if (live.current().state === 'offline') return 'Adding, deleting and restoring a card need a connection.';
+  if (busyCards.includes(id)) return undefined;
+  setBusyCards([...busyCards, id]);
+  try {
+    return await postUntilDecided(action === 'add' ? '/cards' : `/cards/${id}/${action}`, { id, ...values });
+  } catch (error) {
+    return (error as Error).message; // another tab has signed out
+  } finally {
+    setBusyCards(busyCards.filter((other) => other !== id));
+  }
+}
+
+/** Retries the request while it can still succeed. */
+async function postUntilDecided(path: string, values: object): Promise<string | undefined> {
   await live.saved();
   const headers = { ...token, 'Content-Type': 'application/json', 'Idempotency-Key': crypto.randomUUID() };
   const request = { method: 'POST', headers, body: JSON.stringify(values) };
   for (;;) {
-    const response = await fetch(path, request).catch(() => null);
+    const response = await fetch(path, { ...request, signal: AbortSignal.timeout(30_000) }).catch(() => null);
     if (response?.ok) return undefined;
     const problem = await response?.json().catch(() => ({ message: response.statusText }));
     if (response && !(problem.retryable ?? response.status > 500)) return explain(problem);
-    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    await pause(1_000);
   }
 }
 
@@ -38,4 +67,24 @@ function explain({ code, detail, message }: Record<string, string>): string {
  * Sends a request like `post`, but shows the reason of a failure, and returns whether the request has
  * succeeded.
  */
-export type Send = (path: string, values?: object) => Promise<boolean>;
+export type Send = (id: string, action: Action, values?: object) => Promise<boolean>;
+type Action = 'add' | 'delete' | 'restore' | 'erase';
+
+const otherTabs = new BroadcastChannel(`sign-out ${me.id}`);
+otherTabs.onmessage = forgetUser;
+
+function forgetUser() {
+  setBusyCards([]);
+  location.replace('/');
+}
+
+export async function signOut() {
+  // Ask before `clear`: a user who stays needs the stored boards.
+  if (live.current().state !== 'offline') await Promise.race([live.saved(), pause(3_000)]);
+  const discard = live.current().pending + busyCards.length > 0;
+  if (discard && !confirm('Discard the changes that are not saved?')) return;
+  await live.clear();
+  // End the session on your server here. `clear` needs it to save the last changes.
+  otherTabs.postMessage(null);
+  forgetUser();
+}

@@ -2,7 +2,7 @@ import { Controller } from '@nestjs/common';
 import { LiveController, type LiveRules } from '@atoll/nestjs';
 import { findUser, isDeleted, isOfTeam, type Boards } from '../model.js';
 
-const freeFields = ['column', 'rank', 'title', 'labels', 'description', 'due'];
+const freeFields = ['column', 'rank', 'title', 'labels', 'description', 'due', 'settled'];
 
 /**
  * The rules for what browsers may read and change. Everything else is rejected. A string is the reason that

@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises';
 import { Body, Controller, Get, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
 import { z } from 'zod';
 import { AtollError, type ConflictPage, type ConflictSide, type Session } from '@atoll/client';
@@ -63,22 +64,35 @@ export class CardsController {
   async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
     const card = await this.read(id, user);
     if (!isDeleted(card)) return;
+    if (card.erasingAt === card.toggles) throw new HttpException(`“${card.title}” is being erased.`, 409);
     const toggles = (card.toggles ?? 0) + 1;
     const session = this.once(id, toggles, user);
     await session.take(`card ${id}`, oneCard(user), {
       work: () => toggle(session, id, toggles),
-      // A region that does not find the card may not have received it, and another region can restore it.
-      isRejection: () => false,
+      // Not every missing card is erased: the region may not have received it, and another can restore it.
+      isRejection: () => this.isErased(id),
     });
   }
 
+  /**
+   * An erasure would discard a concurrent restore, whose unit of the quota would be lost. So this first stops
+   * new restores in all regions, and then waits for the earlier ones. During a partition, it must be retried.
+   */
   @Post(':id/erase')
   async erase(@Param('id') id: string, @Req() { user }: SignedIn, @AtollSession() session: Session<Boards>) {
     if (!user.isAdmin) throw new HttpException('Only an admin can erase a card.', 403);
     // A retried request finds the card erased.
-    const { value, erasureVersion } = await session.card.read(id);
-    if (isOfTeam(id, user) && value === null && erasureVersion !== undefined) return;
-    if (!isDeleted(await this.read(id, user))) throw new HttpException('Delete the card first.', 409);
+    if (isOfTeam(id, user) && (await this.isErased(id))) return;
+    const card = await this.read(id, user);
+    const notDeleted = new HttpException(`“${card.title}” is not deleted, so it was not erased.`, 409);
+    if (!isDeleted(card)) throw notDeleted;
+    const everywhere = { ifExists: true, acks: 'all', maxWaitMillis: 1_000 } as const;
+    await session.card.update(id, { erasingAt: { raise: card.toggles! } }, everywhere);
+    // The read then has each restore that ended up to half a second after that update.
+    await setTimeout(1_500);
+    const { value } = await session.card.read(id, { consistency: 'bounded;max=1000ms' });
+    if (value === null) return;
+    if (value.toggles !== card.toggles) throw notDeleted;
     const erasure = { type: 'card', id, reason: 'erased on the board', dryRun: false };
     const mutationId = session.headersFor('erase')['idempotency-key'];
     await eraseEntity(this.region, erasure, { user: user.id, mutationId });
@@ -120,6 +134,11 @@ export class CardsController {
     const { value } = await this.atoll.session({ detached: true }).card.read(id);
     if (value === null || !isOfTeam(id, user)) throw new HttpException('This card does not exist.', 404);
     return value;
+  }
+
+  private async isErased(id: string) {
+    const { value, erasureVersion } = await this.atoll.session({ detached: true }).card.read(id);
+    return value === null && erasureVersion !== undefined;
   }
 
   /**

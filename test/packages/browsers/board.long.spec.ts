@@ -2,164 +2,22 @@
  * examples/board, as `npm run board` starts it. With `ATOLL_PICTURES=FOLDER`, a test also takes the pictures
  * of the README.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { join } from 'node:path';
-import type { Browser, Frame, Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, describe, expect, it, type TestContext } from 'vitest';
-import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import type { Page } from 'playwright-core';
+import { describe, expect, it } from 'vitest';
 import { descendants, identify, waitUntilGone } from '@atoll/devstack/processes/processes.js';
-import { freePort } from '../../api/free-port.js';
-import { launchChromium, violations } from '../../integration/browsers/console-browser.js';
-import { repositoryRoot } from '../../paths.js';
+import { violations } from '../../integration/browsers/console-browser.js';
+import { Screen } from './screen.js';
+import { post, useBoard, waitMillisMax } from './use-board.js';
 
-/** For anything that a tab waits for, on a busy machine. */
-const waitMillisMax = 100_000;
 const quota = 12;
-const team = { type: 'team', id: 'acme' };
-
-let program: ChildProcess;
-let ended: Promise<unknown>;
-let output = '';
-let url: string;
-let regions: readonly RegionClient[] = [];
-let services: { readonly us: string; readonly eu: string };
-let browser: Browser | undefined;
-let earlyResponse: Promise<Response> | undefined;
-const pageErrors: string[] = [];
-
-beforeAll(async () => {
-  const port = await freePort();
-  // Vite would build for the NODE_ENV of the tests. Regions in containers would require a token from this
-  // test.
-  const env = {
-    ...process.env,
-    PORT: String(port),
-    NODE_ENV: undefined,
-    ATOLL_REGION_IMAGE: undefined,
-    ATOLL_TEST_SERVERS: 'true',
-  };
-  program = spawn('npm', ['run', 'board'], { cwd: repositoryRoot, env });
-  ended = once(program, 'close');
-  const started = new Promise<void>((resolve) => {
-    for (const stream of [program.stdout, program.stderr])
-      stream?.on('data', (text) => {
-        output += text;
-        if (output.includes('Starting the regions')) earlyResponse ??= fetch(`http://127.0.0.1:${port}`);
-        if (output.includes('Ctrl-C')) resolve();
-      });
-  });
-  await Promise.race([started, ended]);
-  expect(output).toMatch(/Open http/);
-  url = /Open (\S+)\./.exec(output)![1]!;
-  regions = [...output.matchAll(/(us|eu)=(\S+)/g)].map(([, region, url]) =>
-    createRegionClient({ region: region!, url: url! }),
-  );
-  const [us, eu] = (await (await fetch(url)).text()).match(/(?<=href=")http[^"]+/g)!;
-  services = { us: us!, eu: eu! };
-});
-afterEach(async () => {
-  for (const context of browser?.contexts() ?? []) await context.close();
-  expect(pageErrors.splice(0)).toEqual([]);
-});
-afterAll(async () => {
-  await browser?.close();
-  for (const region of regions) region.close();
-  await stopProgram();
-});
-
-function stopProgram(): Promise<unknown> {
-  program.kill('SIGINT');
-  return ended;
-}
-
-const converged = async () => expect(await awaitConvergence(regions, waitMillisMax)).toEqual([]);
-
-async function cardsLeft(region: RegionClient) {
-  const { value } = await region.read(team);
-  return value?.cardsLeft as { readonly value: number; readonly escrowHere: number };
-}
-
-/** Waits until each region has a part of the free quota, and none is on its way. */
-async function quotaIsShared(): Promise<void> {
-  const isShared = async () => {
-    const [us, eu] = [await cardsLeft(regions[0]!), await cardsLeft(regions[1]!)];
-    return us.escrowHere > 0 && eu.escrowHere > 0 && us.escrowHere + eu.escrowHere === us.value;
-  };
-  await converged();
-  await expect.poll(isShared).toBe(true);
-}
+const board = useBoard({ servers: true });
+const { openPage, quotaIsShared } = board;
 
 /** In each region, the cards that are not deleted and the rest of the quota add up to the quota. */
 async function expectCards(count: number): Promise<void> {
-  await converged();
-  for (const region of regions) {
-    const { entities } = await region.list('card', {});
-    const cards = entities.filter(({ value }) => Number(value?.toggles) % 2 === 0);
-    expect([cards.length, (await cardsLeft(region)).value]).toEqual([count, quota - count]);
-  }
-}
-
-function post(address: string, user: string, body = {}, key = randomUUID()): Promise<Response> {
-  const headers = {
-    authorization: `Bearer ${user}`,
-    'content-type': 'application/json',
-    'idempotency-key': key,
-  };
-  return fetch(address, { method: 'POST', headers, body: JSON.stringify(body) });
-}
-
-async function openPage(context: TestContext, address: string): Promise<Page> {
-  browser ??= await launchChromium(context);
-  const page = await browser.newPage({ viewport: { width: 1400, height: 780 } });
-  page.setDefaultTimeout(waitMillisMax);
-  page.on('pageerror', (error) => pageErrors.push(String(error)));
-  page.on('dialog', (dialog) => void dialog.accept());
-  await page.goto(address);
-  return page;
-}
-
-/** The board of one user. */
-class Screen {
-  constructor(readonly frame: Frame) {}
-
-  button = (name: string | RegExp) => this.frame.getByRole('button', { name, exact: true });
-  field = (name: string) => this.frame.getByLabel(name);
-  column = (name: string) => this.frame.getByRole('region', { name, exact: true });
-  titlesIn = (column: string) => this.column(column).getByRole('button').allTextContents();
-  says = (state: string) =>
-    this.frame
-      .getByRole('status')
-      .filter({ hasText: new RegExp(`^${state}$`) })
-      .waitFor();
-  content = () => this.frame.getByRole('main').ariaSnapshot();
-
-  async type(at: 'Home' | 'End', text: string): Promise<void> {
-    await this.field('Description').press(`Control+${at}`);
-    await this.field('Description').pressSequentially(text);
-  }
-
-  /** @returns false if the service rejects */
-  async addCard(column: string, title: string): Promise<boolean> {
-    const input = this.column(column).getByLabel('Add a card');
-    await input.fill(title);
-    await input.press('Enter');
-    await this.button(title).or(this.button('OK')).waitFor();
-    return this.button(title).isVisible();
-  }
-
-  async dismiss(reason: string): Promise<void> {
-    await this.button('OK').waitFor();
-    expect(await this.frame.getByRole('alert').textContent()).toContain(reason);
-    await this.expectAccessible();
-    await this.button('OK').click();
-    await this.button('OK').waitFor({ state: 'detached' });
-  }
-
-  async expectAccessible(): Promise<void> {
-    expect(await violations(this.frame.page(), this.frame)).toEqual([]);
-  }
+  expect(await board.countCards()).toEqual(board.regions.map(() => [count, quota - count]));
 }
 
 async function takePicture(page: Page, name: string): Promise<void> {
@@ -171,7 +29,7 @@ async function takePicture(page: Page, name: string): Promise<void> {
 }
 
 it('answers a request that arrives while the regions start', async () => {
-  expect((await earlyResponse)?.status).toBe(503);
+  expect((await board.earlyResponse)?.status).toBe(503);
 });
 
 describe('the service of the board', () => {
@@ -185,7 +43,7 @@ describe('the service of the board', () => {
         },
       ];
       const body = { user: 'bob', type, id, after: {}, changes };
-      const result = (await (await post(`${services.us}/live/sync`, 'bob', body)).json()) as {
+      const result = (await (await post(`${board.services.us}/live/sync`, 'bob', body)).json()) as {
         readonly denied?: string;
         readonly outcomes?: readonly { readonly rejected?: string }[];
       };
@@ -210,11 +68,11 @@ describe('the service of the board', () => {
 
     const card = { id: 'acme:1', board: 'acme:launch', column: 'Done', rank: 1, title: 'Again' };
     const responses = [
-      await post(`${services.us}/cards`, 'eve', card),
-      await post(`${services.us}/cards`, 'bob', { ...card, rank: 'first' }),
-      await post(`${services.us}/cards`, 'bob', { ...card, board: 'other:launch' }),
-      await post(`${services.us}/cards`, 'bob', card),
-      await post(`${services.us}/cards/acme:1/erase`, 'ada'),
+      await post(`${board.services.us}/cards`, 'eve', card),
+      await post(`${board.services.us}/cards`, 'bob', { ...card, rank: 'first' }),
+      await post(`${board.services.us}/cards`, 'bob', { ...card, board: 'other:launch' }),
+      await post(`${board.services.us}/cards`, 'bob', card),
+      await post(`${board.services.us}/cards/acme:1/erase`, 'ada'),
     ];
     expect(responses.map(({ status }) => status)).toEqual([401, 400, 403, 412, 409]);
     await expectCards(6);
@@ -222,19 +80,19 @@ describe('the service of the board', () => {
 
   it('counts a card once that both sides of a partition delete or restore', async () => {
     await quotaIsShared();
-    await fetch(`${url}/cut`, { method: 'PUT' });
+    await board.link('cut');
     for (const step of ['5/delete', '5/delete', '6/delete', '6/restore', '6/restore']) {
-      expect((await post(`${services.us}/cards/acme:${step}`, 'ada')).status).toBe(201);
-      expect((await post(`${services.eu}/cards/acme:${step}`, 'bob')).status).toBe(201);
+      expect((await post(`${board.services.us}/cards/acme:${step}`, 'ada')).status).toBe(201);
+      expect((await post(`${board.services.eu}/cards/acme:${step}`, 'bob')).status).toBe(201);
     }
-    await fetch(`${url}/heal`, { method: 'PUT' });
+    await board.link('heal');
     await expectCards(5);
-    await post(`${services.eu}/cards/acme:5/restore`, 'bob');
+    await post(`${board.services.eu}/cards/acme:5/restore`, 'bob');
     await expectCards(6);
   });
 
   it('does not delete a restored card when an earlier delete is retried', async () => {
-    const [card, key] = [`${services.us}/cards/acme:2`, randomUUID()];
+    const [card, key] = [`${board.services.us}/cards/acme:2`, randomUUID()];
     for (let attempt = 0; attempt < 2; attempt += 1)
       expect((await post(`${card}/delete`, 'ada', {}, key)).status).toBe(201);
     await expectCards(5);
@@ -246,7 +104,7 @@ describe('the service of the board', () => {
 
 describe('the board', () => {
   it('works by keyboard and offline, explains rejections, and restores and erases cards', async (context) => {
-    const page = await openPage(context, services.eu);
+    const page = await openPage(context, board.services.eu);
     const screen = new Screen(page.mainFrame());
     const press = async (...keys: readonly string[]) => {
       for (const key of keys) await page.keyboard.press(key);
@@ -269,7 +127,7 @@ describe('the board', () => {
     await press('Shift+ArrowUp');
     expect(await screen.titlesIn('Waiting')).toEqual([exporting, invoice]);
     await press('Enter');
-    await page.getByText('Three customers have asked this week.You can edit').waitFor();
+    await expect.poll(screen.description).toEqual(['Three customers have asked this week.']);
     await screen.field('Assignee').selectOption('Bob');
     await screen.says('Offline · 2 not saved');
     expect(await screen.addCard('New', 'Offline card')).toBe(false);
@@ -289,7 +147,7 @@ describe('the board', () => {
     await page.reload();
     await screen.button('Support').press('Enter');
     await expect.poll(() => screen.titlesIn('Waiting')).toEqual([exporting, invoice]);
-    expect((await regions[1]!.read({ type: 'card', id: 'acme:5' })).value?.description).toBe(
+    expect((await board.regions[1]!.read({ type: 'card', id: 'acme:5' })).value?.description).toBe(
       'Three customers have asked this week.\nSend them a link.',
     );
 
@@ -324,13 +182,13 @@ describe('the board', () => {
     await page.getByRole('heading', { name: 'Travel' }).waitFor();
     await screen.expectAccessible();
     await expectCards(5);
-    for (const region of regions)
+    for (const region of board.regions)
       expect((await region.read({ type: 'card', id: 'acme:6' })).value).toBeNull();
   });
 
   it('shows both users a title that an offline change has overwritten', async (context) => {
     const open = async (user: string) =>
-      new Screen((await openPage(context, `${new URL(services.us).origin}?user=${user}`)).mainFrame());
+      new Screen((await openPage(context, `${new URL(board.services.us).origin}?user=${user}`)).mainFrame());
     const [ada, bob] = [await open('ada'), await open('bob')];
     const title = 'Fix the sign-up form';
     const notices = ({ frame }: Screen) => frame.getByText('was overwritten').allTextContents();
@@ -343,7 +201,7 @@ describe('the board', () => {
     await bob.button('Fix the form').waitFor();
     await ada.says('Saved');
     for (const state of ['open', 'past'] as const)
-      expect((await regions[0]!.conflicts({ type: 'card', state })).conflicts).toEqual([]);
+      expect((await board.regions[0]!.conflicts({ type: 'card', state })).conflicts).toEqual([]);
 
     await ada.frame.page().context().setOffline(true);
     await ada.says('Offline');
@@ -366,7 +224,7 @@ describe('the board', () => {
   });
 
   it('is equal for two users in two regions after they have worked through a partition', async (context) => {
-    const page = await openPage(context, url);
+    const page = await openPage(context, board.url);
     const [ada, bob] = [new Screen(page.frame('us')!), new Screen(page.frame('eu')!)];
     const both = [ada, bob];
     const notes = 'Write the release notes';
@@ -446,7 +304,7 @@ describe('the board', () => {
         .toBeOneOf([before + first + second, before + second + first]);
       // Bob has moved it later.
       await expect.poll(async () => (await screen.titlesIn('Done'))[0]).toBe(notes);
-      for (const name of ['Vote (3)', 'Mar 8', 'Mar 12']) await screen.button(name).waitFor();
+      for (const name of ['Vote (3)', /^Mar 8\b/, /^Mar 12\b/]) await screen.button(name).waitFor();
       await screen.frame.getByText('The column “Doing” was overwritten.').waitFor();
       await screen.frame.getByText('12 of 12 cards').waitFor();
     }
@@ -455,7 +313,7 @@ describe('the board', () => {
     await ada.expectAccessible();
     expect(await violations(page)).toEqual([]);
 
-    await ada.button('Mar 12').click();
+    await ada.button(/^Mar 12\b/).click();
     for (const screen of both) expect(await screen.field('Due date').inputValue()).toBe('2027-03-12');
     expect(await bob.addCard('Done', 'One too many')).toBe(false);
     await bob.dismiss('Your team has used its quota of cards.');
@@ -464,8 +322,8 @@ describe('the board', () => {
 });
 
 it('`npm run board` has reported no error, and leaves no process', async () => {
-  const started = descendants([identify(program.pid!)!]);
-  await stopProgram();
-  expect([program.exitCode, /error/i.test(output)], output).toEqual([0, false]);
+  const started = descendants([identify(board.program.pid!)!]);
+  await board.stop();
+  expect([board.program.exitCode, /error/i.test(board.output)], board.output).toEqual([0, false]);
   expect(await waitUntilGone(started, waitMillisMax)).toBe(true);
 });
