@@ -348,24 +348,35 @@ describe('a change', () => {
   it('gets a new key after the retention only if no attempt can have stored it', async () => {
     const browser = startBrowser();
     const { item, live } = await browser.openOffline('expired');
-    item.change(like);
-    item.change(like);
+    // Just after the expiry, a region cannot rule out that another one has stored an attempt.
+    const attempts = [
+      { expiredMillis: 40 * 3_600_000, tries: 1, by: 1 },
+      { expiredMillis: 40 * 3_600_000, tries: 2, by: 10 },
+      { expiredMillis: 0, tries: 1, by: 100 },
+      { expiredMillis: 0, tries: 0, by: 1_000 },
+    ];
+    for (const { by } of attempts) item.change({ ...like, by });
     live.close();
-    await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(2);
-    const oldKey = (at: number) => `us.00000000-0001-7000-8000-00000000000${at}`;
+    await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(4);
+    const oldKey = (at: number) => {
+      const time = (Date.now() - 24 * 3_600_000 - attempts[at]!.expiredMillis).toString(16).padStart(12, '0');
+      return `us.${time.slice(0, 8)}-${time.slice(8)}-7000-8000-00000000000${at}`;
+    };
     await browser.alter('expired', ({ changes }) => ({
       changes: changes.map((change, at) => ({
         ...change,
         state: 'sent',
         key: oldKey(at),
         dot: undefined,
-        tries: 1 - at,
+        tries: attempts[at]!.tries,
       })),
     }));
     browser.setOnline(true);
     const { rejections } = await browser.open().item('expired').saved();
-    expect(rejections).toMatchObject([{ code: 'mutation_expired', isUndecided: true, operations: [like] }]);
-    expect(await stored('expired')).toMatchObject({ likes: 1 });
+    expect(rejections).toMatchObject([
+      { code: 'mutation_expired', isUndecided: true, operations: [{ by: 100 }] },
+    ]);
+    expect(await stored('expired')).toMatchObject({ likes: 1_011 });
   });
 });
 

@@ -61,7 +61,7 @@ function start(type: Type = 'job') {
     values: () => everywhere(async (session) => (await session[type].read(id)).value),
     /** The titles of the open conflict in eu, those that lost first. */
     async sides() {
-      const [, page] = await everywhere((session) => session[type].conflicts({ id }));
+      const [, page] = await everywhere((session) => session[type as 'job'].conflicts({ id }));
       const sides = page!.conflicts.flatMap((conflict) => conflict.sides);
       return sides
         .toSorted((a, b) => Number(a.kept) - Number(b.kept))
