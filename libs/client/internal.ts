@@ -20,10 +20,13 @@ export { createLive } from './live/create-live.js';
 export {
   createMemoryStore,
   type Environment,
+  type Notes,
   type RecordStore,
   type TabMessage,
 } from './live/environment.js';
 export type { EntityRecord } from './live/entity/record.js';
+export type { StoredList } from './live/list/list-state.js';
+export { fieldsForBrowsers, shapeOfType } from './live/describe-type.js';
 export { isBasedOnRead } from './live/preview.js';
 export { covers, union } from './live/values.js';
 export * from './live/wire.js';
@@ -60,6 +63,7 @@ export { parseJson } from '@atoll/core/encoding/parse-json.js';
 export { mutationIdAheadMillisMax, originOf } from '@atoll/core/events/mutation-id.js';
 export { ownEventsMax, pathOfCondition } from '@atoll/core/sessions/conditions.js';
 export { definitionOf } from '@atoll/core/policies/definition-of.js';
+export { formatsOf } from '@atoll/core/policies/scalar-type.js';
 export type { ValueKind } from '@atoll/core/policies/policy-definition.js';
 export { equivalentOperation, innermost } from '@atoll/core/policies/resolve-operation.js';
 export { groupBy } from '@atoll/core/encoding/collections.js';

@@ -11,6 +11,7 @@ import {
 import { liveText } from '@atoll/client/live-text';
 import { LiveService } from '@atoll/nestjs/internal';
 import { defineAtoll, type Atoll } from '@atoll/schema';
+import { createSideStorage } from '../api/live/memory-environment.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { useFastClock } from '../fast-clock.js';
 import { like } from './example-data.js';
@@ -47,6 +48,7 @@ const caller = {
 /** A tab whose timeouts never end, because the machine may be busy. */
 function openTab(service: LiveService, { store, sync }: Pick<Environment, 'store' | 'sync'>) {
   const environment: Environment = {
+    ...createSideStorage(),
     store,
     sync,
     async watch(request, onEvent, signal) {

@@ -50,6 +50,27 @@ async function atoll(...args: readonly string[]): Promise<string> {
 const build = (...args: readonly string[]) => atoll('build', '--out', pathOf('built.js'), ...args);
 const update = (...args: readonly string[]) => atoll('schema', 'update', ...args);
 
+describe('`atoll schema browser`', () => {
+  const write = (...args: readonly string[]) =>
+    atoll('schema', 'browser', '--out', pathOf('live.json'), ...args);
+
+  it('fails a check until the file is written again, also if only a policy has changed', async () => {
+    declare({ a: counter() });
+    expect(await write('--types', 'order', '--check')).toMatch(/^2 .*does not match the schema/);
+    expect(await write('--types', 'order')).toMatch(/^0 .*is written/);
+    expect(await write('--types', 'order', '--check')).toMatch(/^0 .*is up to date/);
+    declare({ a: addWinsMap(counter()) });
+    expect(await write('--types', 'order', '--check')).toMatch(/^2 .*does not match the schema/);
+  });
+
+  it('rejects an unknown type, and does not overwrite another file', async () => {
+    declare({ a: counter() });
+    expect(await write('--types', 'orders')).toMatch(/^2 .*no type 'orders'; its types are order/);
+    writeFileSync(pathOf('live.json'), '{ "name": "mine" }');
+    expect(await write('--types', 'order')).toMatch(/^2 .*choose another --out/);
+  });
+});
+
 describe('`atoll build`', () => {
   it('names the command that writes a missing or outdated snapshot', async () => {
     declare({ a: counter() });

@@ -1,20 +1,24 @@
 /// <reference lib="dom" />
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
-import { createMemoryStore, type Environment, type RecordStore, type TabMessage } from './environment.js';
-import { keyOf, type EntityRecord } from './entity/record.js';
+import { createIndexedStore, createNotes, requestPersistence } from './browser-storage.js';
+import { createMemoryStore, type Environment, type TabMessage } from './environment.js';
+import { keyOf } from './entity/record.js';
+import type { BrowserSchema } from './types.js';
 import { heartbeatMillis, type SyncResponse, type WatchEvent } from './wire.js';
 
 type HeaderValues = Readonly<Record<string, string>>;
 
-/** IndexedDB can hang: some versions of Safari never open it, and a frozen tab can hold a transaction. */
-const storeMillisMax = 5_000;
-
 /** The options of `connectLive`. */
-export interface LiveOptions {
+export interface LiveOptions<S = unknown> {
   /** The path or URL of the service's `LiveController`, for example `/live`. */
   readonly url: string;
   /** The id of the user who is signed in. The service compares it with the authenticated one. */
   readonly user: string | number;
+  /**
+   * The JSON file that `atoll schema browser` writes. With it, each value has the fields that the code
+   * expects.
+   */
+  readonly schema?: BrowserSchema<S>;
   /** Called for each request, for example to add `Authorization`. */
   readonly headers?: () => HeaderValues | Promise<HeaderValues>;
   /**
@@ -27,10 +31,18 @@ export interface LiveOptions {
  * The environment of a tab. Without IndexedDB or Web Locks, as in server-side rendering, it shares nothing
  * and opens nothing.
  */
-export function createBrowserEnvironment({ url, user, headers, credentials }: LiveOptions): Environment {
+export function createBrowserEnvironment({
+  url,
+  user,
+  headers,
+  credentials,
+}: Omit<LiveOptions, 'schema'>): Environment {
   const base = url.replace(/\/+$/, '');
   const name = `atoll-live ${base} ${user}`;
   const channel = openChannel(name);
+  const askUser = (event: Event): void => event.preventDefault();
+  let onStoreClosed: (() => void) | undefined;
+  let hasChanges = false;
 
   async function post(route: string, body: unknown, signal: AbortSignal): Promise<Response> {
     const aborted = new Promise<never>((_, reject) => signal.addEventListener('abort', reject));
@@ -62,16 +74,27 @@ export function createBrowserEnvironment({ url, user, headers, credentials }: Li
       await readBody(body, onProgress, eventParser(onEvent));
       return undefined;
     },
-    store: channel ? createIndexedStore(name) : createMemoryStore(),
+    store: channel ? createIndexedStore(name, () => onStoreClosed?.()) : createMemoryStore(),
+    // A new version of the first database would close it in the tabs of earlier releases.
+    listStore: channel ? createIndexedStore(`atoll-lists ${base} ${user}`) : createMemoryStore(),
+    notes: createNotes(name, channel !== undefined),
+    askBeforeLeaving: (isOn) =>
+      globalThis[isOn ? 'addEventListener' : 'removeEventListener']?.('beforeunload', askUser),
+    keepData() {
+      if (channel && !hasChanges) requestPersistence();
+      hasChanges = true;
+    },
     lock: async (key, stealAfterMillis) => (channel ? lock(`${name} ${key}`, stealAfterMillis) : () => {}),
     broadcast: (message) => channel?.postMessage(message),
-    listen(onMessage, onWake) {
+    listen(onMessage, onWake, onStoreLost) {
+      onStoreClosed = onStoreLost;
       const listening = new AbortController();
       const options = { signal: listening.signal };
       channel?.addEventListener('message', ({ data }) => onMessage(data as TabMessage));
       globalThis.document?.addEventListener('visibilitychange', onWake, options);
       for (const event of ['online', 'offline']) globalThis.addEventListener?.(event, onWake, options);
       return () => {
+        onStoreClosed = undefined;
         listening.abort();
         channel?.close();
       };
@@ -156,107 +179,4 @@ function lock(name: string, stealAfterMillis: number): Promise<() => void> {
     })
     .catch(() => request({ steal: true }))
     .catch(() => () => {});
-}
-
-/**
- * @param abort throws if the transaction commits already. Only its end can then say whether it has written
- */
-function withStoreTimeout<T>(work: Promise<T>, abort?: () => void): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => {
-      try {
-        abort?.();
-        reject(new Error('IndexedDB does not respond'));
-      } catch {
-        resolve(work);
-      }
-    }, storeMillisMax);
-    void work.then(resolve, reject).finally(() => clearTimeout(timer));
-  });
-}
-
-/** Continues in memory if the database cannot be opened at first, as in some private windows. */
-function createIndexedStore(name: string): RecordStore {
-  const storeName = 'records';
-  let memory: RecordStore | undefined;
-  let wasOpen = false;
-  let connection: Promise<IDBDatabase | undefined> | undefined;
-
-  const open = (): Promise<IDBDatabase> =>
-    new Promise((resolve, reject) => {
-      const request = indexedDB.open(name, 1);
-      request.onupgradeneeded = () => request.result.createObjectStore(storeName);
-      request.onerror = () => reject(request.error);
-      request.onsuccess = () => {
-        const database = request.result;
-        database.onclose = database.onversionchange = () => {
-          database.close();
-          connection = undefined;
-        };
-        wasOpen = true;
-        // It may have timed out.
-        connection = Promise.resolve(database);
-        resolve(database);
-      };
-    });
-
-  async function transact<T>(
-    inDatabase: (records: IDBObjectStore) => IDBRequest<T>,
-    inMemory: (store: RecordStore) => Promise<T | void>,
-    mustFlush = false,
-    isRetry?: true,
-  ): Promise<T> {
-    const database = await (connection ??= withStoreTimeout(
-      open().catch((error: unknown) => {
-        if (!wasOpen) return undefined;
-        connection = undefined;
-        throw error;
-      }),
-    ));
-    if (database === undefined) return inMemory((memory ??= createMemoryStore())) as Promise<T>;
-    const durability = mustFlush ? 'strict' : 'relaxed';
-    let transaction: IDBTransaction;
-    try {
-      transaction = database.transaction(storeName, 'readwrite', { durability });
-    } catch (error) {
-      // Safari can close the connection of a tab in the background without the event `close`.
-      connection = undefined;
-      if (isRetry) throw error;
-      return transact(inDatabase, inMemory, mustFlush, true);
-    }
-    const ended = new Promise<T>((resolve, reject) => {
-      const request = inDatabase(transaction.objectStore(storeName));
-      transaction.oncomplete = () => resolve(request.result);
-      transaction.onabort = () => reject(transaction.error);
-    });
-    return withStoreTimeout(ended, () => transaction.abort());
-  }
-
-  return {
-    isDurable: () => memory === undefined,
-    readAll: () =>
-      transact<readonly EntityRecord[]>(
-        (records) => records.getAll() as IDBRequest,
-        (store) => store.readAll(),
-      ),
-    async update(key, change, mustFlush) {
-      const inDatabase = (records: IDBObjectStore): IDBRequest => {
-        const request = records.get(key);
-        request.onsuccess = () => {
-          const stored = request.result as EntityRecord | undefined;
-          const record = change(stored);
-          if (record === stored) return;
-          if (record === undefined) records.delete(key);
-          else records.put(record, key);
-        };
-        return request;
-      };
-      await transact(inDatabase, (store) => store.update(key, change), mustFlush);
-    },
-    clear: () =>
-      transact(
-        (records) => records.clear(),
-        (store) => store.clear(),
-      ),
-  };
 }

@@ -6,10 +6,10 @@ import { operationsOf } from '../session/operations-of.js';
 import { rejectUndefined } from '../session/query/reject-undefined.js';
 import type { Entity } from './entity/entity.js';
 import type { Environment } from './environment.js';
-import type { List } from './list.js';
+import type { List } from './list/list.js';
 import { createLiveTab, type LiveTab } from './live-tab.js';
 import type { Live, LiveApi } from './types.js';
-import type { ListQuery } from './wire.js';
+import type { ListQuery, TypeDescription } from './wire.js';
 
 /** The tab and the entity of each live object. Live texts need them. */
 export const origins = new WeakMap<object, { readonly tab: LiveTab; readonly entity: EntityRef }>();
@@ -19,8 +19,12 @@ export const origins = new WeakMap<object, { readonly tab: LiveTab; readonly ent
  *
  * @throws AtollError `invalid_request` without a user
  */
-export function createLive<S = unknown>(environment: Environment, user: string | number): Live<S> {
-  const tab = createLiveTab(environment, checkedId('user', user));
+export function createLive<S = unknown>(
+  environment: Environment,
+  user: string | number,
+  schema?: unknown,
+): Live<S> {
+  const tab = createLiveTab(environment, checkedId('user', user), checkedTypes(schema));
   // They look their entity or list up for each call, because the tab forgets idle ones.
   const handles = new WeakMap<Entity | List, object>();
   const handleOf = (target: Entity | List, create: () => object): object => {
@@ -49,7 +53,7 @@ export function createLive<S = unknown>(environment: Environment, user: string |
     current: () => tab.snapshots.current(),
     entities: entities as never,
     saved: () => tab.saved(),
-    clear: () => tab.clear(),
+    clear: (options) => tab.clear(options?.discard === true),
     close: () => tab.close(),
   };
   return new Proxy(api, {
@@ -100,6 +104,13 @@ function createList(tab: LiveTab, query: ListQuery): object {
 function checkedId(name: string, id: unknown): string {
   if ((typeof id === 'string' && id !== '') || Number.isFinite(id)) return String(id);
   throw invalidRequest(`${name} must be a non-empty string, got ${JSON.stringify(id)}`);
+}
+
+function checkedTypes(schema: unknown): Readonly<Record<string, TypeDescription>> {
+  if (schema === undefined) return {};
+  const { browserFormat, types } = Object(schema) as { browserFormat?: number; types: never };
+  if (browserFormat === 1) return types;
+  throw invalidRequest('schema must be the content of the file that `atoll schema browser` writes');
 }
 
 function checkedOperations(given: unknown): readonly FieldOperation[] {

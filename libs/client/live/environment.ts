@@ -1,19 +1,21 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import type { EntityRecord } from './entity/record.js';
 import type { HttpFailure } from './http-failure.js';
+import type { StoredList } from './list/list-state.js';
 import type { SyncRequest, SyncResponse, WatchEvent, WatchRequest } from './wire.js';
 
-/** Tells other tabs to read a record again, or that all records were deleted. */
-export type TabMessage = { readonly changed: EntityRef } | { readonly isCleared: true };
+/** Tells a tab to read a record again, or that the records were deleted. Tabs of all releases get these. */
+export type TabMessage =
+  { readonly changed: EntityRef } | { readonly isCleared: true; readonly keepsPending?: boolean };
 
 /**
- * The records of one user, shared by all tabs. Transactions are atomic, and those of one tab end in the order
- * of the calls.
+ * Records of one user, shared by all tabs. Transactions are atomic, and those of one tab end in the order of
+ * the calls.
  */
-export interface RecordStore {
+export interface RecordStore<T = EntityRecord> {
   /** False if the records end with the tab. */
   isDurable(): boolean;
-  readAll(): Promise<readonly EntityRecord[]>;
+  readAll(): Promise<readonly T[]>;
   /**
    * One transaction. If it fails, it has written nothing.
    *
@@ -21,12 +23,17 @@ export interface RecordStore {
    *   modify its argument.
    * @param mustFlush the write has to survive a loss of power
    */
-  update(
-    key: string,
-    change: (record: EntityRecord | undefined) => EntityRecord | undefined,
-    mustFlush?: boolean,
-  ): Promise<void>;
-  clear(): Promise<void>;
+  update(key: string, change: (record: T | undefined) => T | undefined, mustFlush?: boolean): Promise<void>;
+  /** Deletes all records in one transaction, except those for which `keep` returns a replacement. */
+  clear(keep?: (record: T) => T | undefined): Promise<void>;
+}
+
+/** Small JSON values of one user, shared by all tabs. Access is synchronous, and never throws. */
+export interface Notes {
+  keys(): readonly string[];
+  get(key: string): unknown;
+  /** False if the value was not stored. `undefined` deletes it. */
+  set(key: string, value: unknown): boolean;
 }
 
 /**
@@ -51,6 +58,12 @@ export interface Environment {
     onProgress: () => void,
   ): Promise<HttpFailure | undefined>;
   readonly store: RecordStore;
+  readonly listStore: RecordStore<StoredList>;
+  readonly notes: Notes;
+  /** Called with each change. Asks the browser not to evict the stores. */
+  keepData(): void;
+  /** While this is on, the browser asks the user before it leaves the page. */
+  askBeforeLeaving(isOn: boolean): void;
   /**
    * Waits for a lock among the tabs, and returns the function that releases it. A lock ends with its tab.
    *
@@ -61,9 +74,10 @@ export interface Environment {
   broadcast(message: TabMessage): void;
   /**
    * @param onWake called when the tab is shown or hidden, and when the network comes or goes
+   * @param onStoreLost called when the browser has closed or deleted `store`
    * @returns the function that stops listening
    */
-  listen(onMessage: (message: TabMessage) => void, onWake: () => void): () => void;
+  listen(onMessage: (message: TabMessage) => void, onWake: () => void, onStoreLost: () => void): () => void;
   isVisible(): boolean;
   /** The clock of the device, in milliseconds since 1970. It can be wrong, and can jump. */
   wallMillis(): number;
@@ -76,17 +90,14 @@ export interface Environment {
 }
 
 /** Records that end with the tab. */
-export function createMemoryStore(): RecordStore {
-  const records = new Map<string, EntityRecord>();
+export function createMemoryStore<T = EntityRecord>(records = new Map<string, T>()): RecordStore<T> {
+  const put = (key: string, record: T | undefined): unknown =>
+    record === undefined ? records.delete(key) : records.set(key, record);
   return {
     isDurable: () => false,
     readAll: async () => [...records.values()],
-    async update(key, change) {
-      const record = change(records.get(key));
-      if (record === undefined) records.delete(key);
-      else records.set(key, record);
-    },
-    clear: async () => records.clear(),
+    update: async (key, change) => void put(key, change(records.get(key))),
+    clear: async (keep) => records.forEach((record, key) => put(key, keep?.(record))),
   };
 }
 

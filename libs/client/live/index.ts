@@ -14,7 +14,7 @@ export type * from './types.js';
  * `S` is the type of the schema: `connectLive<typeof schema>(…)`. Call it once for each user. In server-side
  * rendering it sends nothing.
  *
- * @throws AtollError `invalid_request` without a user
+ * @throws AtollError `invalid_request` without a user, or with another `schema` than the file of the CLI
  *
  * @example
  * ```ts
@@ -27,6 +27,6 @@ export type * from './types.js';
  * cart.update({ coupon: 'SPRING' }); // also works offline
  * ```
  */
-export function connectLive<S = unknown>(options: LiveOptions): Live<S> {
-  return createLive(createBrowserEnvironment(options), options.user);
+export function connectLive<S = unknown>(options: LiveOptions<NoInfer<S>>): Live<S> {
+  return createLive(createBrowserEnvironment(options), options.user, options.schema);
 }

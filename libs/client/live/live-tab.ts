@@ -1,10 +1,23 @@
 import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
-import { invalidRequest } from '../errors.js';
+import { AtollError, invalidRequest } from '../errors.js';
+import { cached } from './cached.js';
+import type { Creation } from './entity/change.js';
+import { creationOf, hasEnded, withAwaited } from './entity/creations.js';
 import { createEntity, type Entity } from './entity/entity.js';
-import { isDisposable, keyOf, type Addition, type EntityRecord, type TextSync } from './entity/record.js';
-import type { Environment } from './environment.js';
-import { List } from './list.js';
+import { createJournal } from './entity/journal.js';
+import {
+  isDisposable,
+  keyOf,
+  withPendingOnly,
+  type EntityRecord,
+  type Known,
+  type TextSync,
+} from './entity/record.js';
+import type { Environment, TabMessage } from './environment.js';
+import type { List } from './list/list.js';
+import { TabLists } from './list/tab-lists.js';
 import { createObservable, type Observable } from './observable.js';
+import { createPageSchema } from './page-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import { createStream } from './stream/stream.js';
 import { initialTabState, nextTabState } from './tab-state.js';
@@ -12,12 +25,13 @@ import type { Tab } from './tab.js';
 import { backoffMillis } from './timer.js';
 import type { LiveState, TabSnapshot } from './types.js';
 import { covers, isEqual } from './values.js';
-import type { FieldDescriptions, ListQuery, ListRow } from './wire.js';
+import type { FieldDescriptions, ListQuery, TypeDescription } from './wire.js';
 
 const recordsMax = 1_000;
 /** The limit on entities in memory. Rendering a full list must not replace the objects of its own rows. */
 const entitiesMax = 2_000;
-const listsMax = 200;
+/** How long `clear` waits for pending changes. */
+const clearWaitMillis = 3_000;
 /** Further requests would wait for a connection until their time is over. */
 const requestsMax = 16;
 
@@ -38,16 +52,27 @@ export interface LiveTab extends Tab {
   resume(): void;
   subscribe(snapshots: Observable<unknown>, listener: () => void): () => void;
   saved(): Promise<void>;
-  clear(): Promise<void>;
+  /** @throws AtollError `unavailable` if it has kept pending changes */
+  clear(discards: boolean): Promise<void>;
   close(): void;
 }
 
-export function createLiveTab(environment: Environment, user: string): LiveTab {
+export function createLiveTab(
+  environment: Environment,
+  user: string,
+  types: Readonly<Record<string, TypeDescription>>,
+): LiveTab {
+  const schema = createPageSchema(environment.notes, types);
+  const journal = createJournal(environment);
   const snapshots = createObservable(snapshot);
   const stream = createStream({
     environment,
     user,
-    onHeartbeat: () => entities.forEach((entity) => entity.onHeartbeat()),
+    needsShapes: () => schema.needsShapes,
+    onHeartbeat({ shapes }) {
+      schema.onHeartbeat(shapes);
+      for (const one of [...entities.values(), ...lists.byKey.values()]) one.onHeartbeat();
+    },
     onChange: update,
   });
   let state = initialTabState;
@@ -56,26 +81,36 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
    * their turn.
    */
   const entities = new Map<string, Entity>();
-  const lists = new Map<string, List>();
   const descriptions = new Map<string, FieldDescriptions>();
   /** The time at which each stored record was written, or `Infinity` if it must not be deleted. */
   const usedMillis = new Map<string, number>();
+  /** The stored records with a saved change, which a list may have to show. */
+  const savedRecords = new Map<string, EntityRef & { readonly savedMillis: number }>();
   let hasStoreFailed = false;
+  let wasCutOff = false;
   let isScheduled = false;
   const tab: LiveTab = {
     environment,
     user,
     snapshots,
     stream,
+    schema,
+    journal,
     textSync: undefined,
     entity: entityOf,
-    list,
+    list: (query) => lists.listOf(query),
     resume,
     subscribe,
     saved,
     clear,
     close,
     lookUp,
+    mayShow: (type, fields) => schema.mayShow(type, fields, stream.problem !== undefined),
+    creations: () =>
+      [...entities.values()].flatMap(({ view }) => (view.pending > 0 && creationOf(view.record)) || []),
+    mayHaveEnded,
+    readEnded,
+    onRevoked,
     onErased,
     refreshStored,
     onStored,
@@ -89,20 +124,30 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
       return state.name === 'closed' || !environment.isVisible() ? 'offline' : stream.problem;
     },
   };
-  const stopListening = environment.listen(
-    (message) => ('isCleared' in message ? dropMemory() : entityOf(message.changed).onWriteOfOtherTab()),
-    onWake,
-  );
+  const lists = new TabLists({
+    tab,
+    entityOf: (type, id) => entities.get(keyOf({ type, id })),
+    changedSince,
+  });
+  const stopListening = environment.listen(onMessage, onWake, () => {
+    for (const entity of entities.values()) if (!entity.isIdle) entity.local.reload();
+  });
   const started = start();
+  takeOverJournal();
 
   function entityOf({ type, id }: EntityRef): Entity {
     const create = (): Entity => createEntity(tab, { type, id });
     return cached(entities, keyOf({ type, id }), entitiesMax, create);
   }
 
-  function list(query: ListQuery): List {
-    const create = (): List => new List(tab, query, (entity) => entities.get(keyOf(entity)));
-    return cached(lists, JSON.stringify(query), listsMax, create);
+  function changedSince(type: string, serviceMillis: number): readonly Entity[] {
+    for (const [key, record] of savedRecords)
+      if (record.type === type && record.savedMillis > serviceMillis && !entities.has(key))
+        entityOf(record).local.reload();
+    return [...entities.values()].filter(
+      ({ watched, view: { pending, record } }) =>
+        watched.type === type && (pending > 0 || (record.savedMillis ?? -Infinity) > serviceMillis),
+    );
   }
 
   function resume(): void {
@@ -113,6 +158,8 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
   function subscribe(snapshots: Observable<unknown>, listener: () => void): () => void {
     resume();
     const stop = snapshots.listen(listener);
+    // Another tab may have stored the list, or the row of the entity.
+    if (stream.problem) void lists.readStored();
     schedule();
     return () => {
       stop();
@@ -127,11 +174,32 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
     await Promise.all(unsaved.map((entity) => entity.saved()));
   }
 
-  async function clear(): Promise<void> {
+  async function clear(discards: boolean): Promise<void> {
     resume();
-    dropMemory();
-    await environment.store.clear().finally(() => {
-      if (state.name !== 'closed') environment.broadcast({ isCleared: true });
+    takeOverJournal();
+    await new Promise<void>((resolve) => {
+      const cancel = environment.after(clearWaitMillis, resolve);
+      saved()
+        .finally(cancel)
+        .then(resolve, () => resolve());
+    });
+    const keepsPending = !discards;
+    dropMemory(keepsPending);
+    const kept = new Set([...entities].flatMap(([key, { view }]) => (view.pending > 0 ? key : [])));
+    const keep = (record: EntityRecord): EntityRecord | undefined => {
+      const pendingOnly = withPendingOnly(record);
+      if (pendingOnly) kept.add(keyOf(record));
+      return pendingOnly;
+    };
+    const { store, listStore } = environment;
+    clearNotes(keepsPending);
+    await Promise.all([store.clear(keepsPending ? keep : undefined), listStore.clear()]).finally(() => {
+      if (state.name !== 'closed') environment.broadcast({ isCleared: true, keepsPending });
+    });
+    if (kept.size === 0) return;
+    const advice = 'wait for saved() and call clear() again, or call clear({ discard: true })';
+    throw new AtollError('unavailable', `some changes are not saved, and were kept; ${advice}`, {
+      retryable: true,
     });
   }
 
@@ -140,28 +208,42 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
     stream.restart();
     // The last changes are still on their way to the store.
     void settled().then(() => {
-      dropMemory();
+      dropMemory(false);
       stopListening();
     });
   }
 
-  function lookUp(
-    { type, id }: EntityRef,
-    operations?: readonly FieldOperation[],
-  ): Pick<Addition, 'fields' | 'row'> {
-    let fields = descriptions.get(type);
-    let row: ListRow | undefined;
-    for (const { watched, result, isObserved } of lists.values()) {
-      if (watched.type !== type || result === undefined) continue;
-      if (isObserved || !fields) fields = result.fields;
-      const { select } = watched;
-      if (select && !operations?.every(({ field }) => select.includes(field))) continue;
-      const found = result.rows.find((one) => one.id === id);
-      if (found && isObserved) return { fields, row: found };
-      // The user has also seen the rows of an earlier screen.
-      if (found && covers(found.seen, row?.seen ?? {})) row = found;
-    }
+  function lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Known {
+    const { type } = entity;
+    const { fields = descriptions.get(type) ?? schema.fieldsOf(type), row } = lists.lookUp(
+      entity,
+      operations,
+    );
     return { fields, row };
+  }
+
+  function mayHaveEnded(creation: Creation): boolean {
+    const entity = entities.get(keyOf(creation));
+    return entity === undefined || hasEnded(creation, entity.view.record);
+  }
+
+  async function readEnded(creations: readonly Creation[]): Promise<readonly string[]> {
+    await Promise.all(creations.map((one) => entityOf(one).local.transact((record) => ({ record }))));
+    return creations.filter(mayHaveEnded).map(({ changeId }) => changeId);
+  }
+
+  /** Adds the changes that other tabs had not stored when they ended. */
+  function takeOverJournal(): void {
+    for (const { entity, addition } of journal.readOthers()) entityOf(entity).local.takeOver(addition);
+  }
+
+  function onRevoked(record: EntityRecord): void {
+    lists.revoke(record);
+    for (const { entity, addition } of journal.readOthers()) {
+      const { version = {} } = addition.change;
+      const isErased = !isEqual(version, {}) && !covers(version, record.erasures);
+      if (isErased && keyOf(entity) === keyOf(record)) journal.remove(addition);
+    }
   }
 
   function onErased(entity: EntityRef, erased: Seen): void {
@@ -169,7 +251,7 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
   }
 
   function refreshStored(entity: EntityRef): void {
-    if (usedMillis.has(keyOf(entity))) entityOf(entity).refresh();
+    if (usedMillis.has(keyOf(entity)) || lists.hasRow(entity)) entityOf(entity).refresh();
   }
 
   function onStored(key: string, record: EntityRecord | undefined): void {
@@ -188,44 +270,81 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
   function update(): void {
     const observed = [...entities.values()].filter(({ isObserved }) => isObserved);
     const texts = observed.flatMap(({ textReaders }) => [...textReaders]);
-    for (const { snapshots } of [...observed, ...texts, ...lists.values(), tab])
+    for (const { snapshots } of [...observed, ...texts, ...lists.byKey.values(), tab])
       snapshots.publish((error) => environment.report(error));
+    const isDurable = environment.store.isDurable() && !hasStoreFailed;
+    const isAtRisk = ({ view, local }: Entity): boolean =>
+      view.pending > 0 && (!isDurable || !local.isDurable || local.hasUncopied);
+    environment.askBeforeLeaving([...entities.values()].some(isAtRisk));
+    if (stream.problem && !wasCutOff) void lists.readStored();
+    wasCutOff = stream.problem !== undefined;
     schedule();
   }
 
-  /** Finds the records with changes to send, rejections to show, or an erasure that lists must respect. */
+  /**
+   * Finds the records with changes to send, rejections to show, or a denial or an erasure that lists must
+   * respect.
+   */
   async function start(attempt = 1): Promise<void> {
     try {
       const records = await environment.store.readAll();
       // After `clear` or `close`, the tab must not load them.
-      for (const record of state.generation === 0 ? records : []) {
-        noteStored(keyOf(record), record);
-        if (!isDisposable(record) || !isEqual(record.erasures, {})) entityOf(record).local.reload();
-      }
+      if (state.generation === 0) takeRecords(records, attempt === 1);
     } catch (error) {
       onStoreFailed(error);
       const pauseMillis = backoffMillis(attempt, environment.random());
       if (state.generation === 0) environment.after(pauseMillis, () => void start(attempt + 1));
     }
     await settled();
+    if (state.generation === 0) await lists.readStored();
     state = nextTabState(state, 'records-read');
     update();
+  }
+
+  function takeRecords(records: readonly EntityRecord[], isFirstRead: boolean): void {
+    // The user may have made changes already, which could not know the stored creations.
+    const creations = records.flatMap((record) => creationOf(record) ?? []);
+    const storedIds = new Set(records.flatMap(({ changes }) => changes.map(({ id }) => id)));
+    for (const { view, local } of isFirstRead && creations.length > 0 ? entities.values() : []) {
+      if (view.pending > 0) local.transactInBackground((record) => withAwaited(record, creations, storedIds));
+    }
+    for (const record of records) {
+      noteStored(keyOf(record), record);
+      const isRevoked = record.status.name === 'denied' || !isEqual(record.erasures, {});
+      if (!isDisposable(record) || isRevoked) entityOf(record).local.reload();
+    }
   }
 
   function settled(): Promise<unknown> {
     return Promise.all([...entities.values()].map((entity) => entity.local.settled()));
   }
 
-  function dropMemory(): void {
+  function dropMemory(keepsPending: boolean): void {
     state = nextTabState(state, 'memory-dropped');
     usedMillis.clear();
+    savedRecords.clear();
     stream.restart();
-    for (const one of [...entities.values(), ...lists.values()]) one.dropMemory();
+    lists.dropMemory();
+    for (const entity of entities.values()) entity.dropMemory(keepsPending);
     update();
+  }
+
+  function onMessage(message: TabMessage): void {
+    if ('changed' in message) return entityOf(message.changed).onWriteOfOtherTab();
+    dropMemory(message.keepsPending === true);
+    // This tab may have written a list meanwhile, and a tab of an earlier release knows no lists or notes.
+    environment.listStore.clear().catch((error: unknown) => environment.report(error));
+    clearNotes(message.keepsPending === true);
+  }
+
+  function clearNotes(keepsPending: boolean): void {
+    const { notes } = environment;
+    for (const key of notes.keys()) if (!keepsPending || !journal.isCopy(key)) notes.set(key, undefined);
   }
 
   function onWake(): void {
     stream.restart();
+    if (state.name === 'running') takeOverJournal();
     for (const entity of entities.values()) entity.onWake();
     update();
   }
@@ -251,7 +370,7 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
     if (isObserved && environment.isVisible()) stream.follow(watchers);
     else if (needsHeartbeat) stream.follow([]);
     else stream.stop();
-    if (!stream.maySend) return;
+    if (!stream.maySend || state.name === 'starting') return;
     const running = [...entities.values()].filter(({ isSending }) => isSending).length;
     for (const entity of due.slice(0, Math.max(0, requestsMax - running))) {
       const key = keyOf(entity.watched);
@@ -266,7 +385,7 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
    * would open a new connection.
    */
   function findWatchers(): readonly (Entity | List)[] {
-    return [...entities, ...lists]
+    return [...entities, ...lists.byKey]
       .filter(([, { isObserved }]) => isObserved)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([, watcher]) => watcher);
@@ -275,6 +394,9 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
   function noteStored(key: string, record: EntityRecord | undefined): void {
     if (record === undefined) usedMillis.delete(key);
     else usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
+    const { type = '', id = '', savedMillis } = record ?? {};
+    if (savedMillis === undefined) savedRecords.delete(key);
+    else savedRecords.set(key, { type, id, savedMillis });
     if (record?.fields) descriptions.set(record.type, record.fields);
   }
 
@@ -286,7 +408,7 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
       .filter(([key, millis]) => millis < Infinity && entities.get(key)?.isIdle !== false)
       .sort(([, a], [, b]) => a - b);
     for (const [key] of oldest.slice(0, excess)) {
-      usedMillis.delete(key);
+      noteStored(key, undefined);
       entities.delete(key);
       environment.store
         .update(key, (record) => (record && isDisposable(record) ? undefined : record))
@@ -317,22 +439,4 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
   }
 
   return tab;
-}
-
-/** The entry of a key. A new one replaces the first idle one above the limit. */
-function cached<T extends Entity | List>(
-  entries: Map<string, T>,
-  key: string,
-  sizeMax: number,
-  create: () => T,
-): T {
-  const known = entries.get(key);
-  if (known !== undefined) return known;
-  for (const [other, entry] of entries) {
-    if (entries.size < sizeMax) break;
-    if (entry.isIdle) entries.delete(other);
-  }
-  const entry = create();
-  entries.set(key, entry);
-  return entry;
 }

@@ -76,7 +76,7 @@ function definitionAt(fields: FieldDescriptions | undefined, field: string): Pol
   return previewOf(propertyOf(fields, field)?.policy);
 }
 
-function initialEntity(fields: FieldDescriptions): JsonObject {
+export function initialEntity(fields: FieldDescriptions): JsonObject {
   return Object.fromEntries(
     Object.entries(fields).map(([field, { policy, fallback }]) => [
       field,

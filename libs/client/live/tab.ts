@@ -1,14 +1,20 @@
 import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
-import type { Addition, EntityRecord, TextSync } from './entity/record.js';
+import type { Creation } from './entity/change.js';
+import type { Journal } from './entity/journal.js';
+import type { EntityRecord, Known, TextSync } from './entity/record.js';
 import type { Environment } from './environment.js';
+import type { PageSchema } from './page-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import type { Stream } from './stream/stream.js';
+import type { FieldDescriptions } from './wire.js';
 
 /** The context that the entities and lists of one tab share. `LiveTab` implements it. */
 export interface Tab {
   readonly environment: Environment;
   readonly user: string;
   readonly stream: Stream;
+  readonly schema: PageSchema;
+  readonly journal: Journal;
   /** The problem of the whole tab, if any. All entities and lists show it as their state. */
   readonly problem: StreamProblem | undefined;
   /** Rises with each `clear` or `close`. Work that began in an earlier generation must have no effect. */
@@ -20,10 +26,20 @@ export interface Tab {
    *
    * @param operations the row needs only their fields. Default: it has all fields
    */
-  lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Pick<Addition, 'fields' | 'row'>;
+  lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Known;
+  /** False if a value with this description may have another schema than the application. */
+  mayShow(type: string, fields: FieldDescriptions | undefined): boolean;
+  /** The pending creations of all entities. */
+  creations(): readonly Creation[];
+  /** Asks only the memory of the tab. */
+  mayHaveEnded(creation: Creation): boolean;
+  /** Asks the store, and returns the `changeId` of each creation that has ended. */
+  readEnded(creations: readonly Creation[]): Promise<readonly string[]>;
+  /** Called when a record shows a new denial or erasure. */
+  onRevoked(record: EntityRecord): void;
   /** Called when a list learns of an erasure. */
   onErased(entity: EntityRef, erased: Seen): void;
-  /** Reads the entity again, if the store has a record of it. */
+  /** Reads the entity again, if the browser has a record or a row of it. */
   refreshStored(entity: EntityRef): void;
   /** Called after each transaction, with its result. */
   onStored(key: string, record: EntityRecord | undefined): void;

@@ -5,7 +5,8 @@ import { encodeBase64 } from '@atoll/core/encoding/base64.js';
 import type { EntityOperation } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import { origins } from './create-live.js';
-import { isInVersion, textUpdateOf } from './entity/change.js';
+import { isInVersion, isPending, updatesOf } from './entity/change.js';
+import { creationOf } from './entity/creations.js';
 import { apply, regionClientMin, root, textSync } from './entity/text-sync.js';
 import { createObservable, type Subscribable } from './observable.js';
 import type { LiveTab } from './live-tab.js';
@@ -18,7 +19,7 @@ export interface TextSnapshot extends SaveStatus {
    * text only: a region rejects formats and embedded objects.
    */
   readonly text: Y.Text;
-  /** False until the saved text has been loaded into `text`. */
+  /** False until `text` has the saved text, or the browser knows that there is none. */
   readonly isLoaded: boolean;
 }
 
@@ -81,6 +82,8 @@ class FollowedText implements LiveText {
   private resets: number | undefined;
   /** The updates of the record that the document has. */
   private applied: ReadonlySet<string> = new Set();
+  /** The entity was new, or its text empty, so the document needed nothing from the service. */
+  private wasEmpty = false;
   private readonly snapshots = createObservable(() => this.snapshot());
 
   constructor(
@@ -99,7 +102,9 @@ class FollowedText implements LiveText {
     const stop = this.tab.subscribe(this.snapshots, listener);
     const reader = { field: this.field, snapshots: this.snapshots, onRecord: () => this.follow() };
     entity.textReaders.add(reader);
-    entity.local.reload();
+    entity.local.transactInBackground((record) =>
+      textSync.withSplicesAsUpdates(record, this.field, this.newClient()),
+    );
     return () => {
       entity.textReaders.delete(reader);
       stop();
@@ -109,19 +114,21 @@ class FollowedText implements LiveText {
   private snapshot(): TextSnapshot {
     const { state, view } = this.tab.entity(this.entity);
     const { pending, rejections, record } = view;
-    const isLoaded = record.texts[this.field] !== undefined;
+    const isLoaded = record.texts[this.field] !== undefined || this.wasEmpty;
     const isLoading = !isLoaded && (state === 'syncing' || state === 'fresh');
     return { text: this.text, isLoaded, state: isLoading ? 'loading' : state, pending, rejections };
   }
 
   private follow(): void {
     const { tab, field } = this;
-    const { record } = tab.entity(this.entity).view;
+    const { view } = tab.entity(this.entity);
+    const { record, value } = view;
     const resets = record.resets[field] ?? 0;
     // Yjs cannot remove an update from a document. After edits were taken back, a new document replaces it.
     if (this.generation !== tab.generation || (this.resets ?? resets) !== resets) {
       this.text = this.createText();
       this.applied = new Set();
+      this.wasEmpty = false;
     }
     this.generation = tab.generation;
     this.resets = resets;
@@ -130,20 +137,27 @@ class FollowedText implements LiveText {
     // lost.
     const edits = record.changes
       .filter((change) => !isInVersion(change, confirmed?.seen ?? {}))
-      .flatMap((change) => textUpdateOf(change) ?? [])
-      .filter((edit) => edit.field === field);
-    const updates = new Set([
-      ...(confirmed ? [confirmed.document] : []),
-      ...edits.map(({ update }) => update),
-    ]);
+      .flatMap((change) => updatesOf(change, field));
+    const updates = new Set([...(confirmed ? [confirmed.document] : []), ...edits]);
+    const hasSplice = record.changes.some(
+      (change) =>
+        isPending(change) && change.operations.some((one) => one.field === field && one.op !== 'update'),
+    );
+    // Without its description, a tab cannot show a new entity.
+    const isEmpty = value ? value[field] === '' : !record.fields && creationOf(record) !== undefined;
+    this.wasEmpty ||= isEmpty && !hasSplice;
     const fresh = [...updates].filter((update) => !this.applied.has(update));
     this.applied = updates;
     for (const update of fresh) apply(this.text.doc as Y.Doc, update, this);
   }
 
+  private newClient(): number {
+    return Math.floor(this.tab.environment.random() * regionClientMin);
+  }
+
   private createText(): Y.Text {
     const doc = new Y.Doc();
-    doc.clientID = Math.floor(this.tab.environment.random() * regionClientMin);
+    doc.clientID = this.newClient();
     const text = doc.getText(root);
     doc.on('update', (update: Uint8Array, origin: unknown) => {
       if (origin === this) return;

@@ -84,10 +84,7 @@ export interface Row<Value> extends Pick<ObjectSnapshot<Value>, 'pending' | 'con
 
 /** The state of a live list at one moment. */
 export interface RowsSnapshot<Value> {
-  /**
-   * The service decides which entities are in the list, and their order. Those with a pending delete are left
-   * out.
-   */
+  /** The rows in the order of the query. The user's own changes add, remove and move rows at once. */
   readonly rows: readonly Row<Value>[];
   readonly hasMore: boolean;
   readonly state: LiveState;
@@ -95,7 +92,7 @@ export interface RowsSnapshot<Value> {
   readonly reason: string | undefined;
 }
 
-/** The result of a query. It is not stored, so it is empty after a reload without a network. */
+/** The result of a query. The last one is stored, so it also works offline. */
 export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
   /** Raises the limit by its initial value, to at most 1,000. */
   readonly loadMore: () => void;
@@ -127,6 +124,20 @@ export interface TabSnapshot extends SaveStatus {
 
 type EntitiesOf<S> = S extends Atoll<infer E> ? E : Atoll['entities'];
 
+/**
+ * The content of the file that `atoll schema browser` writes. If the compiler reports a missing field or
+ * index here, run that command again.
+ */
+export interface BrowserSchema<S = unknown> {
+  readonly browserFormat: number;
+  readonly types: {
+    readonly [T in keyof EntitiesOf<S>]?: {
+      readonly fields: Readonly<Record<keyof EntityValue<EntitiesOf<S>[T]>, unknown>>;
+      readonly indexes: Readonly<Record<IndexName<EntitiesOf<S>[T]>, unknown>>;
+    };
+  };
+}
+
 /** The members of a browser client besides its entity types. */
 export interface LiveApi<S> extends Subscribable<TabSnapshot> {
   /** Returns a type by its name, even if one of these methods has that name. */
@@ -134,10 +145,14 @@ export interface LiveApi<S> extends Subscribable<TabSnapshot> {
   /** Like `saved` of a live object, for all entities. */
   readonly saved: () => Promise<void>;
   /**
-   * Deletes the user's values, pending changes and rejections in all tabs. Call it when the user signs out.
-   * The tabs are then `denied` and send nothing, until their next `subscribe`, change or `saved`.
+   * Deletes the user's data in all tabs. Call it when the user signs out, before the session ends. It first
+   * waits up to 3 s for pending changes. The tabs are then `denied` and send nothing, until their next
+   * `subscribe`, change or `saved`.
+   *
+   * @throws AtollError `unavailable` if changes are still pending. It keeps only these, unless `discard` is
+   *   true
    */
-  readonly clear: () => Promise<void>;
+  readonly clear: (options?: { readonly discard?: boolean }) => Promise<void>;
   /**
    * Ends all requests of this tab. Pending changes stay in the browser. Later calls throw `invalid_request`.
    */

@@ -33,7 +33,7 @@ const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `$
  * @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus'
  *   | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd'
  *   | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'strace' | 'git' | 'jq' | 'curl' | 'openssl'
- *   | 'ip' | 'haproxy' | 'wine' | 'ld' | 'unzip' | 'zstd'} ProgramName
+ *   | 'ip' | 'haproxy' | 'wine' | 'ld' | 'unzip' | 'zstd' | 'firefox'} ProgramName
  */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
@@ -130,6 +130,14 @@ export const programs = {
     commands: ['chromium', 'chromium-browser', 'google-chrome', 'Chromium', 'Google Chrome'],
     places: ['/Applications/Chromium.app/Contents/MacOS', '/Applications/Google Chrome.app/Contents/MacOS'],
     packages: { debian: 'chromium', homebrew: 'google-chrome' },
+  },
+  firefox: {
+    title: 'Firefox',
+    oldest: '140',
+    usedFor: 'runs the browser client in one long test',
+    commands: ['firefox'],
+    places: ['/Applications/Firefox.app/Contents/MacOS'],
+    packages: { homebrew: 'firefox', condaForge: 'firefox=157.0' },
   },
   helm: {
     title: 'Helm',

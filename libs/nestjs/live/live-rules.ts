@@ -81,6 +81,10 @@ export class Access {
     private readonly clock: Clock,
   ) {}
 
+  hasRules(type: string): boolean {
+    return Object.hasOwn(this.caller.rules, type);
+  }
+
   whyNotRead({ type, id }: EntityRef): Promise<string | undefined> {
     return this.ask(type, noReadAccess, (rules, sender) => rules.read?.({ ...sender, id }));
   }

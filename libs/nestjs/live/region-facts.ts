@@ -1,11 +1,18 @@
-import type { EntityTypeDescription, Json, JsonObject } from '@atoll/api/types.js';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
 import {
   definitionOf,
+  fieldsForBrowsers,
+  formatsOf,
+  propertyOf,
+  shapeOfType,
   type Clock,
   type FieldDescriptions,
+  type IndexDescription,
+  type IndexField,
   type RegionClient,
   type RegionTypes,
+  type Shapes,
   type ValueKind,
 } from '@atoll/client/internal';
 
@@ -30,6 +37,7 @@ interface Probe {
  */
 export class RegionFacts {
   private readonly probes = new Map<RegionClient, Probe>();
+  private description: Promise<readonly EntityTypeDescription[] | undefined> | undefined;
 
   constructor(
     private readonly clock: Clock,
@@ -52,7 +60,38 @@ export class RegionFacts {
     const cached = this.types.recentOf(region, typesAgeMillisMax)?.find(isType);
     const isEnough = cached && expected.every((name) => Object.hasOwn(cached.fields, name));
     const described = isEnough ? cached : (await this.types.ask(region, signal)).find(isType);
-    return described && fieldsForBrowsers(described);
+    return described && fieldsForBrowsers(described.fields);
+  }
+
+  /** An index in the last description that any region has sent. */
+  indexOf(type: string, name: string): IndexDescription | undefined {
+    const described = this.types.last.find((one) => one.name === type);
+    const index = propertyOf(described?.indexes, name);
+    const fieldOf = (field: string, use: 'by' | 'orderBy'): IndexField => {
+      const { index: shapes, valueSchema } = definitionOf(described?.fields[field]?.policy);
+      const hasTimes = formatsOf(valueSchema).includes('date-time');
+      return { name: field, shape: shapes[use] ?? 'value', ...(hasTimes && { times: 'some' }) };
+    };
+    if (index === undefined) return undefined;
+    const orderBy = index.orderBy === null ? null : fieldOf(index.orderBy, 'orderBy');
+    return { by: index.by.map((field) => fieldOf(field, 'by')), orderBy };
+  }
+
+  /**
+   * The shapes of the types; `undefined` if the region does not respond. A browser that has just loaded a new
+   * release must not get the shapes of the last one, so they are at most a second old.
+   */
+  async shapesOf(region: RegionClient, isWanted: (type: string) => boolean): Promise<Shapes | undefined> {
+    const types =
+      this.types.recentOf(region, stalenessAgeMillisMax) ??
+      (await (this.description ??= this.types
+        .ask(region)
+        .catch(() => undefined)
+        .finally(() => (this.description = undefined))));
+    const wanted = types?.filter(({ name }) => isWanted(name));
+    return (
+      wanted && (Object.assign({}, ...wanted.map(({ name, fields }) => shapeOfType(name, fields))) as Shapes)
+    );
   }
 
   /** Whether the type was strong in the last description that any region has sent. */
@@ -90,23 +129,6 @@ export class RegionFacts {
       throw error;
     }
   }
-}
-
-/**
- * Describes the fields without the names of regions, and without value schemas, which each response would
- * repeat.
- */
-function fieldsForBrowsers({ fields }: EntityTypeDescription): FieldDescriptions {
-  const withoutValueSchema = (policy: Json): Json => {
-    const { schema: _schema, of, ...rest } = policy as JsonObject;
-    return of === undefined ? rest : { ...rest, of: withoutValueSchema(of) };
-  };
-  return Object.fromEntries(
-    Object.entries(fields).map(([name, { policy, fallback, required }]) => [
-      name,
-      { policy: withoutValueSchema(policy), fallback, ...(required && { required }) },
-    ]),
-  );
 }
 
 /** The form of the value of a field; `undefined` if there is no such field. */

@@ -51,7 +51,7 @@ export class SentRows {
 
   /** `undefined` if the browser has this result: an event would announce the change of a hidden row. */
   updateTo(
-    { rows, hasMore, fields }: ListResult,
+    { rows, hasMore, fields, index }: ListResult,
     isIncomplete: boolean,
   ): Omit<ListUpdate, 'query'> | undefined {
     const before = this.sent;
@@ -62,7 +62,7 @@ export class SentRows {
     this.sent = {
       rows: new Set(rows.map(digestOfRow)),
       ids: digestOf(ids),
-      rest: JSON.stringify([hasMore, isIncomplete, fields]),
+      rest: JSON.stringify([hasMore, isIncomplete, fields, index]),
     };
     const hasOtherIds = this.sent.ids !== before?.ids;
     if (changed.length === 0 && !hasOtherIds && this.sent.rest === before?.rest) return undefined;
@@ -75,6 +75,7 @@ export class SentRows {
       ...(erasedRows.length > 0 && { erasedRows }),
       hasMore,
       fields,
+      index,
       isIncomplete,
       known,
     };

@@ -50,7 +50,9 @@ class SharedList {
       filter,
       onErasure: (id, dot) => this.onErasure(id, dot),
     });
-    this.distribute(type).catch((error: unknown) => this.readers.forEach((reader) => reader.onError(error)));
+    this.distribute(type, selection.index).catch((error: unknown) =>
+      this.readers.forEach((reader) => reader.onError(error)),
+    );
   }
 
   get isUnused(): boolean {
@@ -91,11 +93,16 @@ class SharedList {
     });
   }
 
-  private async distribute(type: string): Promise<void> {
+  private async distribute(type: string, index: string): Promise<void> {
     const { failover, facts } = this.context;
     for await (const { entities, hasMore } of this.list) {
       const fields = await failover.call((region, signal) => facts.fieldsOf(region, type, { signal }));
-      const result = { rows: entities.map(rowOf), hasMore, fields: fields ?? {} };
+      const result = {
+        rows: entities.map(rowOf),
+        hasMore,
+        fields: fields ?? {},
+        index: facts.indexOf(type, index),
+      };
       for (const reader of this.recipients) reader.onResult(result);
     }
   }

@@ -8,6 +8,7 @@ import {
   union,
   type VersionNotification,
   type RegionClient,
+  type Shapes,
   type WatchEvent,
   type WatchRequest,
 } from '@atoll/client/internal';
@@ -67,6 +68,7 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
    * Other streams have none.
    */
   private poll: { heartbeats: number; readonly lists: Set<number> } | undefined;
+  private shapes: Shapes | undefined;
   private hasReader = false;
   private hasReported = false;
   private wakeReader = (): void => undefined;
@@ -83,7 +85,11 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
     return this.ending.signal.aborted;
   }
 
-  start({ entities, queries, isPoll }: Required<WatchRequest>): void {
+  start({ entities, queries, isPoll, needsShapes }: Required<WatchRequest>): void {
+    const { facts, failover } = this.context;
+    const hasRules = (type: string): boolean => this.options.access.hasRules(type);
+    const described =
+      needsShapes && facts.shapesOf(failover.current, hasRules).then((shapes) => (this.shapes = shapes));
     if (isPoll) this.poll = { heartbeats: 0, lists: new Set(queries.keys()) };
     this.onEnd(this.context.clock.after(streamMillis, () => this.end()));
     // The lists come first: a feed that was opened without values would be replaced.
@@ -96,7 +102,7 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
     // On a slow network, a large list would hold back the first heartbeat, which the browser needs to save
     // changes.
     this.beat(
-      this.watchAll(entities),
+      Promise.all([this.watchAll(entities), described]),
       () => void this.runLists().catch((error: unknown) => this.fail(error)),
     );
     this.onEnd(() => this.cancelHeartbeat());
@@ -299,12 +305,17 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
    * Sends a heartbeat as soon as the staleness is known, or without it when the next one is due. It follows
    * the first notifications: otherwise a browser would call an old value fresh.
    */
-  private beat(announced: Promise<void>, onSent?: () => void): void {
+  private beat(announced: Promise<unknown>, onSent?: () => void): void {
     const { clock, failover, facts } = this.context;
     let isSent = false;
     const send = (stalenessMs: number | null): void => {
       if (isSent) return;
-      this.put({ region: failover.current.region, now: clock.wallMillis(), stalenessMs });
+      this.put({
+        region: failover.current.region,
+        now: clock.wallMillis(),
+        stalenessMs,
+        ...(this.shapes && { shapes: this.shapes }),
+      });
       isSent = true;
       onSent?.();
     };

@@ -18,6 +18,7 @@ import type { LiveRules } from '@atoll/nestjs';
 import { LiveService } from '@atoll/nestjs/internal';
 import { useTwoRegions } from '../two-regions.js';
 import { like, liveSchema, type LiveSchema } from './live-schema.js';
+import { createSideStorage } from './memory-environment.js';
 import { startBrowserService } from './browser-service.js';
 
 const { servers, doors, client, regionOf, everywhere } = useTwoRegions(liveSchema);
@@ -59,6 +60,7 @@ function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
   let isOnline = true;
   const browser = {
     store: createMemoryStore(),
+    storage: createSideStorage(),
     requests: [] as SyncRequest[],
     streams,
     errors,
@@ -103,6 +105,7 @@ function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
           return undefined;
         },
         store: browser.store,
+        ...browser.storage,
         async lock(name) {
           const [earlier, { promise, resolve }] = [locks.get(name), Promise.withResolvers<void>()];
           locks.set(name, promise);
@@ -172,13 +175,14 @@ describe('an update with an object', () => {
   });
 
   it('cannot set a counter, although the rule allows everything', async () => {
+    await items().change('reset', like);
     const item = startBrowser().open().item('reset');
     item.change({ field: 'likes', op: 'reset', to: 9 } as never);
     item.change({ field: 'lines', op: 'at', key: 'tea', then: { op: 'reset', to: 9 } } as never);
     item.change(set('likes', 9) as never);
     const codes = (await item.saved()).rejections.map(({ code }) => code);
     expect(codes).toEqual(['permission_denied', 'permission_denied', 'unknown_operation']);
-    expect(await stored('reset')).toBeNull();
+    expect(await stored('reset')).toMatchObject({ likes: 1, lines: {} });
   });
 
   it('shows no entity without its required field', async () => {
@@ -189,7 +193,10 @@ describe('an update with an object', () => {
     invoice.update({ sentAt: serverTime() });
     expect(invoice.current().value).toEqual({ sentAt: expect.any(String), likes: 0 });
     browser.setOnline(true);
-    expect((await invoice.saved()).rejections).toMatchObject([{ code: 'invalid_value' }]);
+    expect((await invoice.saved()).rejections).toMatchObject([
+      { code: 'invalid_value' },
+      { code: 'creation_rejected' },
+    ]);
   });
 });
 
@@ -261,6 +268,13 @@ describe('a change', () => {
       () => live.item.list('byList', { where: { list: 'a' }, filter: { likes: 1 } }),
       () => liveText({ ...item } as typeof item, 'body'),
       () => connectLive({ url: '/live', user: '' }),
+      () =>
+        connectLive<LiveSchema>({
+          url: '/live',
+          user: 'ada',
+          // @ts-expect-error the file is missing the field `likes`
+          schema: { browserFormat: 0, types: { invoice: { fields: { sentAt: {} }, indexes: {} } } },
+        }),
     ];
     for (const call of calls) expect(call).toThrow(expect.objectContaining({ code: 'invalid_request' }));
     expect(item.current().pending).toBe(0);
@@ -346,6 +360,7 @@ describe('a change', () => {
   });
 
   it('gets a new key after the retention only if no attempt can have stored it', async () => {
+    await items().change('expired', set('any', 1));
     const browser = startBrowser();
     const { item, live } = await browser.openOffline('expired');
     // Just after the expiry, a region cannot rule out that another one has stored an attempt.
@@ -580,7 +595,9 @@ describe('a tab', () => {
     keep(other);
     item.change(like);
     const saved = item.saved();
-    const cleared = new Promise((resolve) => (browser.onResponse = () => live.clear().then(resolve)));
+    const cleared = new Promise(
+      (resolve) => (browser.onResponse = () => live.clear({ discard: true }).then(resolve)),
+    );
     browser.setOnline(true);
     await expect(saved).rejects.toMatchObject({ code: 'unavailable' });
     await cleared;
@@ -681,6 +698,7 @@ describe('a list', () => {
       item.change(like);
     };
     keep(item, list);
+    await expect.poll(() => shown.size).toBeGreaterThan(0);
     await reach(item, 'fresh');
     expect(shown).toEqual(new Set([2]));
   });
@@ -1220,7 +1238,7 @@ it('a row with selected fields does not become the value of its live object', as
   const item = live.item('selected');
   item.change(like);
   expect(item.current().value).toHaveProperty('tags');
-  expect(list.current().rows[0]?.value).toEqual({ likes: 0 });
+  expect(list.current().rows[0]?.value).toEqual({ likes: 1 });
   await item.saved();
   expect(item.current().value).toMatchObject({ likes: 1, any: 'kept' });
 });
@@ -1252,6 +1270,7 @@ describe('behind a proxy, a tab', () => {
   });
 
   it('saves a long text, and rejects only a change that never passes', async () => {
+    await items().change('blocked', like);
     const browser = startBrowser();
     browser.proxy = firewall(403);
     const { item } = await browser.openOffline('blocked');
@@ -1315,8 +1334,8 @@ describe('while its store fails, a tab', () => {
     await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(1);
     const repair = breakStore(browser);
     browser.setOnline(true);
-    live.item('beside-no-key').change(like);
-    await live.item('beside-no-key').saved();
+    live.item('beside').change(like);
+    await live.item('beside').saved();
     expect([item.current().pending, await stored('no-key')]).toEqual([1, null]);
     live.close();
 

@@ -27,8 +27,6 @@ interface OpenTab {
   readonly object: LiveObject<never>;
   readonly text: LiveText;
   readonly list: LiveRows<unknown> | undefined;
-  /** The changes that the tab has not stored yet. */
-  readonly unstored: MadeChange[];
 }
 
 interface User {
@@ -54,8 +52,9 @@ type Eventually = (whyNot: () => string | undefined) => Promise<void>;
 
 /**
  * Two users with two tabs each change one entity and type into its text, beside the other clients. Responses
- * are lost, requests come late, rules reject changes, keys expire, tabs reload or freeze, and services change
- * their region. Browser client and service run their real code.
+ * are lost, requests come late, rules reject changes and reads, keys expire, tabs reload or freeze, devices
+ * sleep or lose their storage, and services change their region. Browser client and service run their real
+ * code.
  */
 export class Browsers {
   private readonly entity: EntityRef;
@@ -66,7 +65,13 @@ export class Browsers {
   private readonly users: readonly User[];
   /** Marks for which the rule gives another answer each time. */
   private readonly doubtful = new Set<string>();
+  /** The users whom the rule `read` rejects. */
+  private readonly denied = new Set<string>();
   private readonly deletes: boolean;
+  /**
+   * Whether browsers lose their storage and their permission. That excuses lost changes, so most runs do not.
+   */
+  private readonly dropsRecords: boolean;
   private hasFaults = true;
   private count = 0;
 
@@ -82,6 +87,7 @@ export class Browsers {
     this.checks = new ScreenChecks(world, this.entity);
     this.queues = new QueueChecks(world, this.entity);
     this.deletes = swarm.has('deletes') && this.entity.id === 'b';
+    this.dropsRecords = random.chance(0.4);
     this.checks.hasDeletes = this.deletes || swarm.has('erasures') || swarm.has('expiry');
     if (random.chance(0.25))
       this.faults.keyAgeMillis = timingDefault.mutationRetentionMillis - random.between(600, 2_500);
@@ -102,6 +108,7 @@ export class Browsers {
       this.act(user, random.between(0, 1));
     }
     this.hasFaults = false;
+    this.denied.clear();
     Object.assign(this.faults, { responseLoss: 0, keyAgeMillis: 0 });
     this.faults.unreachable.clear();
     for (const { browser } of this.users) {
@@ -158,8 +165,11 @@ export class Browsers {
     await eventually(() => this.whyNotEqual() ?? this.whyFieldIsMissing());
     this.checks.checkEnd(this.storedValue() ?? {});
     this.queues.checkEnd();
-    for (const { name, browser } of this.users)
-      this.checks.checkErased(name, browser.records.get(entityKey(this.entity)));
+    for (const { name, browser } of this.users) {
+      const record = browser.records.get(entityKey(this.entity));
+      this.checks.checkErased(name, record);
+      this.checks.checkStoredRows(name, record, browser.lists.values());
+    }
     if (!this.world.observer.isForked) return;
     // No check has waited for their pending changes, and the next part of the run compares rows with earlier
     // ones.
@@ -176,7 +186,7 @@ export class Browsers {
       [this.entity.type]: {
         read: ({ id }) => {
           if (this.hasFaults && random.chance(0.01)) throw new Error('the rule has failed');
-          return id === this.entity.id;
+          return id === this.entity.id && !this.denied.has(name);
         },
         query: allow,
         delete: allow,
@@ -198,6 +208,7 @@ export class Browsers {
       onWrite: (record) => {
         checks.recordWritten(name, record);
         this.queues.recordWritten(name, record);
+        if (record.status.name === 'denied') this.noteDropped(name);
       },
       onResponse: (response) => {
         if ('isBehind' in response && response.isBehind) checks.user(name).behindMillis = world.now;
@@ -209,30 +220,34 @@ export class Browsers {
   private open({ name, browser }: User): OpenTab {
     const { checks, entity } = this;
     const tab = new SimTab(browser);
-    const entities = createLive(tab, name).entities(entity.type);
+    const entities = createLive(tab, name, name === 'ada' ? schemaFileOf(entity.type) : undefined).entities(
+      entity.type,
+    );
     const object = entities(entity.id) as LiveObject<never>;
     const text = liveText(object, 'body' as never);
-    const list =
-      this.swarm.has('queries') && name === 'ada' ? entities.list(visitsField, { limit: 1 }) : undefined;
-    const openTab: OpenTab = { tab, object, text, list, unstored: [] };
-    tab.onTransaction = () => {
-      for (const change of openTab.unstored.splice(0)) change.place = this.count += 1;
-    };
+    const list = this.swarm.has('queries') ? entities.list(visitsField, { limit: 1 }) : undefined;
     const own = [...checks.made.values()].filter((one) => one.user === name && one.wasShown);
     let before = own.filter(({ place }) => place !== undefined).map((one) => one.name);
+    const { dropCount } = checks.user(name);
     object.subscribe(() => {
       const { value, state } = object.current();
       if (value === undefined) return;
+      // The tab may still show what the browser has dropped, and later an older version.
+      if (checks.user(name).dropCount > dropCount) before = [];
       const shown: ShownValue = value ?? {};
       checks.screenShown(name, before, shown, state);
       if (state === 'fresh') checks.checkFresh(name, tab.announced);
       before = Object.keys(shown.marks ?? {});
     });
     text.subscribe(() => undefined);
-    list?.subscribe(() =>
-      list.current().rows.forEach(({ value }) => checks.rowShown(name, value as ShownValue)),
-    );
-    return openTab;
+    list?.subscribe(() => {
+      const { rows, state } = list.current();
+      const [row] = rows;
+      if (row) checks.rowShown(name, row.value as ShownValue);
+      if (row && state === 'offline' && !browser.isOnline) this.world.tally('list shown offline');
+      checks.checkRow(name, object.current(), row, name === 'ada' && state !== 'denied');
+    });
+    return { tab, object, text, list };
   }
 
   private disturb({ name, browser }: User): void {
@@ -244,9 +259,33 @@ export class Browsers {
     if (random.chance(0.01)) browser.clockErrorMillis = random.between(-7_200_000, 7_200_000);
     if (random.chance(0.06)) this.splice(region).catch(world.fail);
     if (this.swarm.has('erasures') && random.chance(0.015)) this.erase(region).catch(world.fail);
+    if (random.chance(0.015)) this.sleep(browser);
+    if (this.dropsRecords && random.chance(0.02)) {
+      world.note(`${name} loses the storage`);
+      world.tally('storage of a browser lost');
+      browser.loseStorage(random.chance(0.5));
+      this.noteDropped(name);
+    }
+    if (this.dropsRecords && random.chance(this.denied.has(name) ? 0.3 : 0.02)) {
+      if (!this.denied.delete(name)) this.denied.add(name);
+      for (const tab of browser.tabs) tab.breakStreams();
+    }
     if (!random.chance(browser.isOnline ? 0.03 : 0.25)) return;
     browser.setOnline(!browser.isOnline);
     world.note(`${name} is ${browser.isOnline ? 'online' : 'offline'}`);
+  }
+
+  /** The signal fades, and the device sleeps. In some runs, its keys expire meanwhile. */
+  private sleep(browser: SimBrowser): void {
+    const millis = this.random.between(10_000, 30_000);
+    this.world.tally('device sleeps');
+    browser.setOnline(false);
+    for (const tab of browser.tabs) if (!tab.isFrozen) tab.freeze(millis);
+  }
+
+  private noteDropped(user: string): void {
+    this.checks.recordDropped(user);
+    this.queues.recordDropped(user);
   }
 
   private act(user: User, at: number): void {
@@ -257,6 +296,7 @@ export class Browsers {
     if (!tab.isVisible()) return tab.setHidden(random.chance(0.5));
     if (random.chance(0.05)) {
       world.tally('tab reloaded');
+      if (random.chance(0.5) && openTab.object.current().value !== undefined) this.change(user, openTab);
       tab.close();
       user.tabs[at] = this.open(user);
     } else if (random.chance(0.03)) tab.freeze(random.between(0, 15_000));
@@ -330,7 +370,6 @@ export class Browsers {
     const change = { ...made, user: user.name, seen: this.versionIn(user.browser) };
     this.world.note(`${user.name} makes ${made.name} in tab ${user.tabs.indexOf(openTab)}`);
     this.checks.made.set(made.name, change);
-    openTab.unstored.push(change);
   }
 
   private versionIn({ records }: SimBrowser): Seen {
@@ -395,6 +434,19 @@ export class Browsers {
     const found = [...storedEntities(this.world.databases[0]!)].find(isShown);
     return found && entityValue(commonTypes.get(found.type.name)!, found.state);
   }
+}
+
+/** What `atoll schema browser` writes for the first release. */
+function schemaFileOf(type: string): object {
+  const { fields, indexes } = commonTypes.get(type)!;
+  const described = [...fields].map(([name, { policy, fallback = null }]) => [
+    name,
+    { policy: policy.description, fallback },
+  ]);
+  const types = {
+    [type]: { fields: Object.fromEntries(described) as object, indexes: Object.fromEntries(indexes ?? []) },
+  };
+  return { browserFormat: 1, types };
 }
 
 function whyPending({ name, tabs }: User, when: string): string | undefined {

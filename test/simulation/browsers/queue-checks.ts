@@ -79,6 +79,11 @@ export class QueueChecks {
     }
   }
 
+  /** The browser no longer recognises the events of its earlier changes. */
+  recordDropped(user: string): void {
+    for (const change of this.byId.values()) if (change.user === user) change.isRejected = true;
+  }
+
   checkEnd(): void {
     const { world } = this;
     const log = logOf(world.databases[0]!, this.entity);

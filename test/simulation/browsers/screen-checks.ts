@@ -1,6 +1,8 @@
+import { isDeepStrictEqual } from 'node:util';
 import { ContentString, decodeUpdate, Item } from 'yjs';
 import type { EntityRef, FieldOperation, JsonObject, Seen } from '@atoll/api/types.js';
-import { covers, union, type EntityRecord } from '@atoll/client/internal';
+import { covers, union, type EntityRecord, type StoredList } from '@atoll/client/internal';
+import type { ObjectSnapshot, Row } from '@atoll/client/live';
 import { dotKey } from '@atoll/core/clocks/dot.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { BrokenInvariant, withoutErased } from '../checks/commit-checks.js';
@@ -27,7 +29,7 @@ export interface MadeChange {
   readonly seen: Seen;
   /** If it sets the multi-value field: the values that its user had seen there. */
   readonly replaces?: ReadonlySet<string> | undefined;
-  /** The order in which changes have entered the store of a browser. Absent: a reload may still lose it. */
+  /** The order in which changes have entered the store of a browser. Absent: it has not. */
   place?: number;
   /** A screen has had the mark. An invalid change has no preview. */
   wasShown?: boolean;
@@ -47,10 +49,13 @@ interface User {
   seen: Seen;
   behindMillis: number;
   hasPendingDelete: boolean;
+  /** How often the browser has lost its record, or has dropped it after a denial. */
+  dropCount: number;
 }
 
 /** Reasons for which an edit of a text may be rejected while no database is lost. */
-const harmlessRejections = /^(permission_denied|mutation_expired|unseen_delete) |The text was reset/;
+const harmlessRejections =
+  /^(permission_denied|mutation_expired|unseen_delete|creation_rejected) |The text was reset/;
 
 export function choicesOf({ choice }: ShownValue): readonly string[] {
   return typeof choice === 'string' ? [choice] : (choice?.siblings ?? []);
@@ -62,6 +67,8 @@ export class ScreenChecks {
   hasDeletes = false;
   private readonly users = new Map<string, User>();
   private readonly rejectionIds = new Set<string>();
+  private readonly placedOperations = new WeakSet<object>();
+  private placeCount = 0;
 
   constructor(
     private readonly world: SimWorld,
@@ -76,12 +83,26 @@ export class ScreenChecks {
       seen: {},
       behindMillis: -1,
       hasPendingDelete: false,
+      dropCount: 0,
     };
     if (!this.users.has(name)) this.users.set(name, fresh);
     return this.users.get(name)!;
   }
 
-  recordWritten(user: string, { value, rejections, seen, erasures }: EntityRecord): void {
+  /** A browser without its record cannot send its changes, or send them again after a failover. */
+  recordDropped(user: string): void {
+    for (const change of this.made.values()) if (change.user === user) change.end ??= 'undecided';
+    this.user(user).dropCount += 1;
+    this.user(user).erasures = {};
+  }
+
+  recordWritten(user: string, { value, changes, rejections, seen, erasures }: EntityRecord): void {
+    for (const operation of changes.flatMap(({ operations }) => operations)) {
+      if (this.placedOperations.has(operation)) continue;
+      this.placedOperations.add(operation);
+      for (const change of namesIn(operation).flatMap((name) => this.made.get(name) ?? []))
+        if (change.user === user) change.place ??= this.placeCount += 1;
+    }
     const known = this.user(user);
     const { takenMillis } = known;
     known.erasures = union(known.erasures, erasures);
@@ -135,6 +156,37 @@ export class ScreenChecks {
     for (const choice of choicesOf(value)) this.user(user).choices.add(choice);
   }
 
+  /**
+   * A list has the entity as its live object shows it: at once with the user's changes, and not after a
+   * denial or an erasure.
+   */
+  checkRow(
+    user: string,
+    object: ObjectSnapshot<unknown>,
+    row: Row<unknown> | undefined,
+    hasIndex: boolean,
+  ): void {
+    if (object.reason !== undefined) {
+      this.world.tally('list of a denied entity');
+      this.check(row === undefined, `the list of ${user} has a denied row`);
+    } else if (object.pending > 0 && object.value !== undefined && hasIndex) {
+      this.world.tally('row with a pending change');
+      const isSame = isDeepStrictEqual(row?.value ?? null, object.value);
+      this.check(
+        isSame || (row !== undefined && object.state === 'loading'),
+        `the list of ${user} is missing a pending change`,
+      );
+    }
+  }
+
+  /** @param record the stored one, after all tabs have had time to read it */
+  checkStoredRows(user: string, record: EntityRecord | undefined, lists: Iterable<StoredList>): void {
+    for (const { seen } of [...lists].flatMap(({ result }) => result.rows)) {
+      const isRevoked = record && (record.status.name === 'denied' || !covers(seen, record.erasures));
+      this.check(!isRevoked, `${user} stores a row that is denied or erased`);
+    }
+  }
+
   checkFresh(user: string, announced: Seen): void {
     const { seen } = this.user(user);
     const hasAnnounced = Object.entries(announced).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
@@ -151,11 +203,11 @@ export class ScreenChecks {
     const { marks = {}, body = '' } = value;
     this.checkOrder(value);
     for (const change of this.made.values()) {
-      const { name, isText, place, end, isErased, replaces, user } = change;
+      const { name, isText, end, isErased, replaces, user } = change;
       const times = isText ? body.split(name).length - 1 : (marks[name] ?? 0);
       this.check(times <= 1, `${name} is stored ${times} times`);
       this.check(times === 0 || end !== 'rejected', `${name} was called rejected, and is stored`);
-      if (place === undefined || end || isErased || this.mayBeDeleted(change, user)) continue;
+      if (end || isErased || this.mayBeDeleted(change, user)) continue;
       this.check(times === 1, `${name} is lost without a rejection`);
       const isReplaced = [...this.made.values()].some(
         (later) => later.replaces?.has(name) && later.end !== 'rejected',

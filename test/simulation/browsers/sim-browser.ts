@@ -2,7 +2,9 @@ import type { Seen } from '@atoll/api/types.js';
 import type {
   EntityRecord,
   Environment,
+  Notes,
   RecordStore,
+  StoredList,
   SyncRequest,
   SyncResponse,
   TabMessage,
@@ -10,6 +12,7 @@ import type {
   WatchRequest,
 } from '@atoll/client/internal';
 import { LiveError, type LiveService } from '@atoll/nestjs/internal';
+import { createSideStorage } from '../../api/live/memory-environment.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { SimWorld } from '../world/sim-world.js';
 import { pace } from './sim-service.js';
@@ -33,11 +36,13 @@ interface LockRequest {
 const overWire = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T;
 
 /**
- * What the tabs of one user share: IndexedDB, Web Locks, a BroadcastChannel and the network. Durations are on
- * the browser's clock.
+ * What the tabs of one user share: IndexedDB, localStorage, Web Locks, a BroadcastChannel and the network.
+ * Durations are on the browser's clock.
  */
 export class SimBrowser {
   readonly records = new Map<string, EntityRecord>();
+  readonly lists = new Map<string, StoredList>();
+  readonly notes = new Map<string, string>();
   readonly tabs = new Set<SimTab>();
   /** A load balancer can bring requests and streams to different services. */
   services: { readonly requests: LiveService; readonly streams: LiveService };
@@ -58,6 +63,12 @@ export class SimBrowser {
     for (const tab of this.tabs) tab.wake();
   }
 
+  /** The user or the browser deletes the data of the site. Not every browser tells the tabs. */
+  loseStorage(tellsTabs: boolean): void {
+    for (const stored of [this.records, this.lists, this.notes]) stored.clear();
+    if (tellsTabs) for (const tab of this.tabs) tab.noticeLoss();
+  }
+
   changeLock(name: string, change: (requests: readonly LockRequest[]) => readonly LockRequest[]): void {
     const before = this.locks.get(name) ?? [];
     const after = change(before);
@@ -74,15 +85,15 @@ export class SimBrowser {
 
 /** The environment of one tab. Nothing of it runs while it is frozen, or after it was closed. */
 export class SimTab implements Environment {
-  /** Called when a transaction runs. It stores all changes that the tab has made. */
-  onTransaction = (): void => undefined;
+  readonly store: RecordStore;
+  readonly listStore: RecordStore<StoredList>;
+  readonly notes: Notes;
   /** The version in the last notification of the present stream. */
   announced: Seen = {};
   private readonly world: SimWorld;
   private readonly dice: SeededRandom;
   private readonly streams = new Set<() => void>();
-  private listeners:
-    { readonly onMessage: (message: TabMessage) => void; readonly onWake: () => void } | undefined;
+  private listeners: Parameters<Environment['listen']> | undefined;
   private transactions: Promise<unknown> = Promise.resolve();
   /** The callbacks that wait while the tab is frozen. */
   private held: (() => void)[] | undefined;
@@ -91,25 +102,19 @@ export class SimTab implements Environment {
   constructor(private readonly browser: SimBrowser) {
     this.world = browser.options.world;
     this.dice = browser.options.random;
+    this.store = this.storeOf(browser.records, browser.options.onWrite);
+    this.listStore = this.storeOf(browser.lists);
+    this.notes = createSideStorage(browser.notes).notes;
     browser.tabs.add(this);
   }
 
-  readonly store: RecordStore = {
-    isDurable: () => true,
-    readAll: () => this.transact(() => [...this.browser.records.values()]),
-    update: (key, change) =>
-      this.transact(() => {
-        const { records, options } = this.browser;
-        const before = records.get(key);
-        const after = change(before);
-        this.onTransaction();
-        if (after === before) return;
-        if (after === undefined) return void records.delete(key);
-        records.set(key, after);
-        options.onWrite(after);
-      }),
-    clear: () => this.transact(() => this.browser.records.clear()),
-  };
+  keepData(): void {}
+
+  askBeforeLeaving(): void {}
+
+  noticeLoss(): void {
+    this.after(0, () => this.listeners?.[2]());
+  }
 
   get isFrozen(): boolean {
     return this.held !== undefined;
@@ -130,7 +135,7 @@ export class SimTab implements Environment {
   }
 
   wake(): void {
-    this.after(0, () => this.listeners?.onWake());
+    this.after(0, () => this.listeners?.[1]());
   }
 
   breakStreams(): void {
@@ -228,12 +233,11 @@ export class SimTab implements Environment {
   }
 
   broadcast(message: TabMessage): void {
-    for (const tab of this.browser.tabs)
-      if (tab !== this) tab.after(2, () => tab.listeners?.onMessage(message));
+    for (const tab of this.browser.tabs) if (tab !== this) tab.after(2, () => tab.listeners?.[0](message));
   }
 
-  listen(onMessage: (message: TabMessage) => void, onWake: () => void): () => void {
-    this.listeners = { onMessage, onWake };
+  listen(...listeners: Parameters<Environment['listen']>): () => void {
+    this.listeners = listeners;
     return () => (this.listeners = undefined);
   }
 
@@ -269,6 +273,23 @@ export class SimTab implements Environment {
 
   private latencyMillis(): number {
     return this.dice.between(10, 70);
+  }
+
+  private storeOf<T>(records: Map<string, T>, onWrite?: (record: T) => void): RecordStore<T> {
+    return {
+      isDurable: () => true,
+      readAll: () => this.transact(() => [...records.values()]),
+      update: (key, change) =>
+        this.transact(() => {
+          const before = records.get(key);
+          const after = change(before);
+          if (after === before) return;
+          if (after === undefined) return void records.delete(key);
+          records.set(key, after);
+          onWrite?.(after);
+        }),
+      clear: () => this.transact(() => records.clear()),
+    };
   }
 
   /** The tab can be frozen or closed between the commit and its callback. */

@@ -8,7 +8,8 @@ import {
   type IndexStore,
 } from '@atoll/engine/ports/stores/index-store.js';
 import type { MemoryDatabase, ShardTable } from '../memory-database.js';
-import { comparePositions, scanIndex } from './scan-index.js';
+import { compareInIndex } from '@atoll/core/entity/index-order.js';
+import { scanIndex } from './scan-index.js';
 import { cursorsOf, requireCheckedServer, entitiesOf, listed } from './table-rows.js';
 
 const notStored: IndexProgress = { isReady: false, done: 0, total: 0 };
@@ -57,7 +58,7 @@ export class MemoryIndexStore implements IndexStore {
     const progress = this.database.indexes.get(indexIdentity(index))?.progress ?? notStored;
     if (!progress.isReady) return { kind: 'not-ready', progress };
     const matches = scanIndex(entitiesOf(this.database, index.type), query);
-    const rest = matches.filter(({ position }) => !after || comparePositions(after, position, order) < 0);
+    const rest = matches.filter(({ position }) => !after || compareInIndex(after, position, order) < 0);
     const rows = listed(
       this.database,
       rest.slice(0, limit).map(({ row }) => row),

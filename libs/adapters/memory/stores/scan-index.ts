@@ -1,12 +1,7 @@
-import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import {
-  keysOf,
-  matchesWhere,
-  sortedTextBytesMax,
-  type KeyRange,
-} from '@atoll/core/entity/index-definition.js';
+import { keysOf, matchesWhere, type KeyRange } from '@atoll/core/entity/index-definition.js';
+import { compareInIndex, compareSortKeys, sortKeyOf } from '@atoll/core/entity/index-order.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { keyGroupsOf, type IndexPosition, type IndexQuery } from '@atoll/engine/ports/stores/index-store.js';
 
@@ -22,30 +17,19 @@ export function scanIndex(
       const value = parseJson(row.value ?? '{}') as JsonObject;
       const [key = null] = index.orderBy ? keysOf(index.orderBy, value[index.orderBy.fieldKey]) : [];
       if (!groups.some((where) => matchesWhere(index, where, value)) || !isInRange(key, range)) return [];
-      return [{ row, position: { sortKey: sortKeyOf(key), id: row.entity.id } }];
+      return [{ row, position: { sortKey: sortKeyOf(key, utf8), id: row.entity.id } }];
     })
-    .sort((a, b) => comparePositions(a.position, b.position, order));
-}
-
-export function comparePositions(a: IndexPosition, b: IndexPosition, order: IndexQuery['order']): number {
-  const ascending = Buffer.compare(a.sortKey, b.sortKey) || compareUtf8(a.id, b.id);
-  return order === 'asc' ? ascending : -ascending;
+    .sort((a, b) => compareInIndex(a.position, b.position, order));
 }
 
 function isInRange(key: Json, { gt, gte, lt, lte }: KeyRange): boolean {
   const holds = (bound: Json | undefined, signs: readonly number[]): boolean =>
     bound === undefined ||
-    (typeof bound === typeof key && signs.includes(Buffer.compare(sortKeyOf(key), sortKeyOf(bound))));
+    (typeof bound === typeof key &&
+      signs.includes(compareSortKeys(sortKeyOf(key, utf8), sortKeyOf(bound, utf8))));
   return holds(gt, [1]) && holds(gte, [0, 1]) && holds(lt, [-1]) && holds(lte, [-1, 0]);
 }
 
-/** The rank of the JSON type, and then bytes that sort like the values. */
-function sortKeyOf(key: Json): Uint8Array {
-  if (key === null) return Uint8Array.of(0);
-  if (typeof key === 'boolean') return Uint8Array.of(1, Number(key));
-  if (typeof key === 'string') return Uint8Array.of(3, ...Buffer.from(key).subarray(0, sortedTextBytesMax));
-  if (typeof key !== 'number') return Uint8Array.of(4);
-  const magnitude = Buffer.alloc(8);
-  magnitude.writeDoubleBE(Math.abs(key));
-  return key < 0 ? Uint8Array.of(2, 0, ...magnitude.map((byte) => ~byte)) : Uint8Array.of(2, 1, ...magnitude);
+function utf8(text: string): Uint8Array {
+  return Buffer.from(text);
 }

@@ -1,9 +1,10 @@
 import type { EntityRef, JsonObject } from '@atoll/api/types.js';
+import { randomHex } from '../environment.js';
 import { preview } from '../preview.js';
 import type { Tab } from '../tab.js';
 import type { ChangeRejection } from '../types.js';
-import { isEqual, share } from '../values.js';
-import { isPending, type Edit } from './change.js';
+import { covers, isEqual, share, union } from '../values.js';
+import { isPending, type MadeEdit } from './change.js';
 import {
   add,
   createChange,
@@ -11,11 +12,16 @@ import {
   isDisposable,
   keyOf,
   shownValue,
+  withNewerRow,
   withoutRejection,
+  withPendingOnly,
   withRow,
   type Addition,
   type EntityRecord,
+  type Known,
+  type StoredRejection,
 } from './record.js';
+import { afterLoss } from './round.js';
 
 /**
  * A record, and what the user sees of it. Parts of `value` and `rejections` keep their identity until they
@@ -38,6 +44,15 @@ export interface LocalRecordOptions {
   readonly onLoaded: () => void;
 }
 
+/** What the tab has for the next transaction: a change, or only the row of a list. */
+type Unwritten = Known & {
+  readonly change?: Addition['change'];
+  /** True if the journal has got a copy. */
+  readonly isCopied?: boolean;
+  /** True if the change is from the journal. Its tab may still be open. */
+  readonly isTakenOver?: true;
+};
+
 /** The result of a transaction: the record to store, and any further properties for the caller. */
 interface Decision {
   readonly record: EntityRecord;
@@ -58,10 +73,16 @@ export interface LocalRecord {
   readonly isLoaded: boolean;
   readonly hasTransactions: boolean;
   readonly isDurable: boolean;
+  /** True if leaving the page now would lose a change, although the store works. */
+  readonly hasUncopied: boolean;
   /** Resolves after the transactions that have been requested. */
   settled(): Promise<void>;
   /** Shows a change at once, and stores it in the background. */
-  addEdit(edit: Edit, origin: Addition['origin']): void;
+  addEdit(edit: MadeEdit, origin: Addition['origin']): void;
+  /** Adds a change from the journal. */
+  takeOver(addition: Addition): void;
+  /** Shows and stores the row of a list, if it is newer and no change is pending. */
+  takeRow(): void;
   /** Stores the additions, and reads the record again. */
   reload(): void;
   /**
@@ -74,14 +95,21 @@ export interface LocalRecord {
     decide: (record: EntityRecord) => T,
     options?: { readonly mustFlush?: boolean },
   ): Promise<T | undefined>;
-  dropMemory(): void;
+  dropMemory(keepsPending: boolean): void;
   transactInBackground(change: (record: EntityRecord) => EntityRecord): void;
 }
 
+const birthDigits = 8;
+
 export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRecordOptions): LocalRecord {
   let view: RecordView = { record: emptyRecord(entity), value: undefined, pending: 0, rejections: [] };
+  let shownRejections: readonly StoredRejection[] = [];
   let isLoaded = false;
-  let additions: readonly Addition[] = [];
+  let additions: readonly Unwritten[] = [];
+  /** The last row that `takeRow` has tried. Its version may be lost, and must then not return. */
+  let triedRow: Known['row'];
+  /** The rejections in place of a record that has vanished from the store. They are only in memory. */
+  let lost: EntityRecord | undefined;
   /** The record that the store had when the tab last used it. */
   let stored: EntityRecord | undefined;
   /** The result of the last transaction, if it is only in memory. */
@@ -95,11 +123,11 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     return queue.at(-1) ?? Promise.resolve();
   }
 
-  function addEdit(edit: Edit, origin: Addition['origin']): void {
+  function addEdit(edit: MadeEdit, origin: Addition['origin']): void {
     const { record, value } = view;
     const known = tab.lookUp(entity);
     const basis = withRow(record, known);
-    const shown = basis === record ? value : shownValue(basis);
+    const shown = basis === record ? value : shownValueOf(basis);
     // A row with `select` cannot become the value, but the change is based on it. Until there is a value,
     // lists show the row.
     const beforeRow = basis.value === undefined ? emptyRecord(entity) : basis;
@@ -107,13 +135,31 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     const change =
       seen.value === basis.value
         ? createChange(basis, shown, edit)
-        : createChange(seen, shownValue(seen), edit);
-    const addition = { ...known, change, origin };
+        : createChange(seen, shownValueOf(seen), edit);
+    const addition = tab.journal.write(entity, { ...(basis !== record && known), change, origin });
     additions = [...additions, addition];
     const next = add(record, addition, tab.textSync);
     // Only the new change is applied. `shownValue` would apply all pending changes again.
-    const hasPreview = next.fields !== undefined && next.status.name !== 'denied';
-    show(next, hasPreview ? preview(next.fields, shown ?? null, change) : shown);
+    const { fields } = tab.schema.complete(entity.type, { fields: next.fields, value: null });
+    show(next, fields && next.status.name !== 'denied' ? preview(fields, shown ?? null, change) : shown);
+    reload();
+  }
+
+  function takeOver(addition: Addition): void {
+    append({ ...addition, isCopied: true, isTakenOver: true });
+  }
+
+  function takeRow(): void {
+    const known = view.pending === 0 ? tab.lookUp(entity) : {};
+    if (known.row === undefined || known.row === triedRow) return;
+    triedRow = known.row;
+    if (withNewerRow(view.record, known) !== view.record) append(known);
+  }
+
+  function append(addition: Unwritten): void {
+    additions = [...additions, addition];
+    const next = withAddition(view.record, addition);
+    show(next, shownValueOf(next));
     reload();
   }
 
@@ -139,11 +185,15 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     return transaction.finally(() => tab.update());
   }
 
-  function dropMemory(): void {
-    additions = [];
-    stored = unstored = undefined;
+  function dropMemory(keepsPending: boolean): void {
+    const kept = (record: EntityRecord | undefined): EntityRecord | undefined =>
+      keepsPending && record ? withPendingOnly(record) : undefined;
+    additions = additions.flatMap((one) => (keepsPending && one.change ? { ...one, row: undefined } : []));
+    unstored = kept(unstored);
+    stored = unstored && kept(stored);
+    lost = triedRow = undefined;
     isReloadQueued = false;
-    replace(emptyRecord(entity));
+    replace(kept(view.record) ?? emptyRecord(entity));
   }
 
   function transactInBackground(change: (record: EntityRecord) => EntityRecord): void {
@@ -160,10 +210,16 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     const key = keyOf(entity);
     const run = () => {
       const before = unstored ?? stored ?? emptyRecord(entity);
+      // If its copy is gone, another tab has stored the change, or the user has signed out.
+      additions = additions.filter((one) => !one.isTakenOver || hasCopy(one));
       const decision = decide(withAdditions(before));
       const isWritten = decision.record !== before || unstored !== undefined;
-      const record = isWritten ? { ...decision.record, usedMillis: environment.wallMillis() } : stored;
-      return { decision, record, isWritten, added: additions.length };
+      const written = (): EntityRecord => ({
+        ...decision.record,
+        usedMillis: environment.wallMillis(),
+        birth: stored?.birth ?? before.birth ?? randomHex(environment, birthDigits),
+      });
+      return { decision, record: isWritten ? written() : stored, isWritten, added: additions };
     };
     let committed: ReturnType<typeof run> | undefined;
     let isDiverged = false;
@@ -181,13 +237,16 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       committed = undefined;
       tab.onStoreFailed(error);
     }
+    if (committed) forgetWritten(committed.added);
     if (generation !== tab.generation) return undefined;
 
+    // Only the store can tell whether another tab has sent a change from the journal.
+    if (!committed)
+      additions = additions.filter((one) => !one.isCopied || (!one.isTakenOver && hasCopy(one)));
     const { decision, record, added } = committed ?? run();
     if (committed) stored = record;
+    else forgetWritten(added);
     unstored = record === stored ? undefined : record;
-    // The user may have made further changes during the commit.
-    additions = additions.slice(added);
     if (committed?.isWritten) environment.broadcast({ changed: entity });
     replace(withAdditions(record ?? emptyRecord(entity)));
     if (!isLoaded) onLoaded();
@@ -207,42 +266,75 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       if (!isDisposable(unstored)) return false;
       unstored = undefined;
     }
+    const vanished = !unstored && stored && hasVanished(stored, found) ? stored : undefined;
     stored = found;
+    if (vanished) noteLoss(vanished);
     return true;
   }
 
+  function noteLoss(vanished: EntityRecord): void {
+    const rejections = [...(lost?.rejections ?? []), ...vanished.rejections];
+    lost = afterLoss({ ...vanished, rejections }, tab.textSync);
+    // Editors must drop the lost edits, because later edits would refer to them.
+    const record = stored ?? emptyRecord(entity);
+    if (!covers(record.resets, lost.resets))
+      unstored = { ...record, resets: union(record.resets, lost.resets) };
+  }
+
+  function hasCopy(addition: Unwritten): boolean {
+    return tab.journal.has(addition as Addition);
+  }
+
+  /** The user may have made further changes during the commit. */
+  function forgetWritten(written: readonly Unwritten[]): void {
+    const changes = new Set(written.map((one) => one.change ?? one));
+    additions = additions.filter((one) => !changes.has(one.change ?? one));
+    for (const one of written) if (one.isCopied) tab.journal.remove(one as Addition);
+  }
+
   function withAdditions(record: EntityRecord): EntityRecord {
-    return additions.reduce((before, addition) => add(before, addition, tab.textSync), record);
+    return additions.reduce(withAddition, record);
+  }
+
+  function withAddition(record: EntityRecord, addition: Unwritten): EntityRecord {
+    return addition.change ? add(record, addition as Addition, tab.textSync) : withNewerRow(record, addition);
+  }
+
+  function shownValueOf(record: EntityRecord): RecordView['value'] {
+    return shownValue(tab.schema.complete(entity.type, record));
   }
 
   function replace(record: EntityRecord): void {
     const before = view.record;
-    show(record, shownValue(record));
+    if (lost && !covers(lost.erasures, record.erasures)) lost = undefined;
+    show(record, shownValueOf(record));
     onReplaced(before, record);
   }
 
   function show(record: EntityRecord, value: RecordView['value']): void {
-    const before = view;
-    const hasSameRejections = isEqual(before.record.rejections, record.rejections);
+    const rejections = lost ? [...lost.rejections, ...record.rejections] : record.rejections;
     view = {
       record,
-      value: share(before.value, value),
+      value: share(view.value, value),
       pending: record.changes.filter(isPending).length,
-      rejections: hasSameRejections ? before.rejections : rejectionsOf(record),
+      rejections: isEqual(shownRejections, rejections) ? view.rejections : rejections.map(withDismiss),
     };
+    shownRejections = rejections;
   }
 
-  function rejectionsOf({ rejections }: EntityRecord): readonly ChangeRejection[] {
-    return rejections.map((rejection) => ({
-      ...rejection,
-      entity,
-      dismiss: () => transactInBackground((record) => withoutRejection(record, rejection.id)),
-    }));
+  function withDismiss(rejection: StoredRejection): ChangeRejection {
+    const dismiss = (): void => {
+      lost &&= withoutRejection(lost, rejection.id);
+      transactInBackground((record) => withoutRejection(record, rejection.id));
+    };
+    return { ...rejection, entity, dismiss };
   }
 
   return {
     settled,
     addEdit,
+    takeOver,
+    takeRow,
     reload,
     transact,
     dropMemory,
@@ -259,5 +351,19 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     get isDurable(): boolean {
       return unstored === undefined;
     },
+    get hasUncopied(): boolean {
+      return additions.some(({ isCopied }) => isCopied === false);
+    },
   };
+}
+
+/** True if something of the user was deleted together with the record. */
+function hasVanished(before: EntityRecord, found: EntityRecord | undefined): boolean {
+  if (isDisposable(before)) return false;
+  if (found === undefined) return true;
+  // A tab of an earlier release drops `birth` with a denial or an erasure.
+  const isCleared = found.status.name === 'denied' || !covers(before.erasures, found.erasures);
+  return (
+    before.birth !== undefined && found.birth !== before.birth && (found.birth !== undefined || !isCleared)
+  );
 }

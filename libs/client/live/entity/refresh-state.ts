@@ -41,11 +41,13 @@ export interface EntityInTab {
   /** The text fields that have a subscription. */
   readonly observedTexts: readonly string[];
   readonly isRegionFresh: boolean;
+  /** True if the first pending change waits for the creation of another entity. */
+  readonly isHeld: boolean;
 }
 
 export function needsRequest(record: EntityRecord, inTab: EntityInTab): boolean {
   const { refresh, watch, isVisible, isObserved, observedTexts, isRegionFresh } = inTab;
-  if (record.changes.some(isPending)) return true;
+  if (record.changes.some(isPending) && !inTab.isHeld) return true;
   if (!isVisible) return false;
   if (refresh !== 'none') return true;
   if (record.status.name === 'denied' || !isObserved) return false;

@@ -1,8 +1,9 @@
 /** The steps of a round for live texts. Documents, updates and state vectors are base64. */
 import * as Y from 'yjs';
+import type { FieldOperation } from '@atoll/api/types.js';
 import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
 import { hashOfText } from '../wire.js';
-import { isPending, textUpdateOf } from './change.js';
+import { isPending, textUpdateOf, updatesOf } from './change.js';
 import { createChange, withReplacement, withTextReset, type EntityRecord, type TextSync } from './record.js';
 import { isFresh } from './round.js';
 
@@ -72,9 +73,31 @@ export const textSync: TextSync = {
     return withReplacement(record, change, { ...missingText, version: change.version }, change);
   },
 
-  typedText(confirmed, edits) {
-    const updates = [confirmed?.document, ...edits.map((edit) => textUpdateOf(edit)?.update)];
-    return load(updates.filter((update) => update !== undefined)).text;
+  typedText({ texts, changes }, field) {
+    const updates = [texts[field]?.document ?? [], ...changes.map((change) => updatesOf(change, field))];
+    return load(updates.flat()).text;
+  },
+
+  withSplicesAsUpdates(record, field, client) {
+    const writing = record.changes.filter(({ operations }) => operations.some((one) => one.field === field));
+    const isConvertible = writing.every(
+      (change) => change.state === 'waiting' && change.tries === 0 && updatesOf(change, field).length === 0,
+    );
+    if (record.value || writing.length === 0 || !isConvertible) return record;
+    const doc = new Y.Doc();
+    doc.clientID = client;
+    const text = doc.getText(root);
+    const convert = (operation: FieldOperation): FieldOperation => {
+      const { op, index, delete: count = 0, insert = '' } = operation;
+      if (operation.field !== field || op !== 'splice' || typeof insert !== 'string') return operation;
+      if (!(Number(index) >= 0 && Number(index) + Number(count) <= text.length)) return operation;
+      const before = Y.encodeStateVector(doc);
+      text.delete(Number(index), Number(count));
+      text.insert(Number(index), insert);
+      return { field, op: 'update', update: encodeBase64(Y.encodeStateAsUpdate(doc, before)) };
+    };
+    const changes = record.changes.map((one) => ({ ...one, operations: one.operations.map(convert) }));
+    return { ...record, changes };
   },
 };
 

@@ -1,14 +1,16 @@
+import type { DeviceTime } from '../entity/change.js';
 import { isFresh } from '../entity/round.js';
 import { randomHex, type Environment } from '../environment.js';
 import { backoffMillis, createTimer } from '../timer.js';
-import { watchedMax, type Heartbeat } from '../wire.js';
+import { heartbeatMillis, watchedMax, type Heartbeat } from '../wire.js';
 import { initialStreamState, nextStreamState, recentHeartbeat, type StreamProblem } from './stream-state.js';
 import { createWatchConnection, type WatchConnection, type Watcher } from './watch-connection.js';
 
 export interface StreamOptions {
   readonly environment: Environment;
   readonly user: string;
-  readonly onHeartbeat: () => void;
+  readonly needsShapes: () => boolean;
+  readonly onHeartbeat: (heartbeat: Heartbeat) => void;
   /** The tab must then call `follow` or `stop` again: the stream opens no connection by itself. */
   readonly onChange: () => void;
 }
@@ -31,6 +33,7 @@ const unbufferedPollsMin = 5;
  * firewall.
  */
 const smallTurnsMax = 100;
+const offsetKey = 'offset';
 
 /**
  * The events of the service for one tab, over at most one connection at a time. stream-state.ts draws its
@@ -42,6 +45,9 @@ export interface Stream {
   readonly maySend: boolean;
   /** True if the region has recently received heartbeats from all other regions. */
   readonly isFresh: boolean;
+  /** The time of the service at the last heartbeat, while the stream is online. */
+  readonly serviceMillis: number | undefined;
+  deviceTime(): DeviceTime;
   /**
    * Returns a function that makes keys, `<region>.<uuid version 7>`. They have the time of the service, not
    * of the device.
@@ -57,7 +63,13 @@ export interface Stream {
   fail(problem: StreamProblem): void;
 }
 
-export function createStream({ environment, user, onHeartbeat, onChange }: StreamOptions): Stream {
+export function createStream({
+  environment,
+  user,
+  needsShapes,
+  onHeartbeat,
+  onChange,
+}: StreamOptions): Stream {
   let state = initialStreamState;
   let followed: readonly Watcher[] = [];
   let open: OpenConnection | undefined;
@@ -73,6 +85,8 @@ export function createStream({ environment, user, onHeartbeat, onChange }: Strea
   let needsProbe = false;
   /** The number of further connections that are polls. A poll also passes a proxy that buffers responses. */
   let pollsLeft = 0;
+  /** How far the clock of the service was ahead at the last heartbeat. */
+  let offsetMillis = environment.notes.get(offsetKey) as number | undefined;
   /** No connection is opened while it runs. */
   const reopenTimer = createTimer(environment, onChange);
 
@@ -136,6 +150,7 @@ export function createStream({ environment, user, onHeartbeat, onChange }: Strea
       user,
       watchers: turn,
       isPoll: pollsLeft > 0,
+      needsShapes: needsShapes(),
       onHeartbeat: (heartbeat, isFirst) => receiveHeartbeat(heartbeat, isFirst, turn),
       onProgress: () =>
         (state = nextStreamState(state, {
@@ -178,7 +193,11 @@ export function createStream({ environment, user, onHeartbeat, onChange }: Strea
     state = nextStreamState(state, { kind: 'heartbeat', heartbeat, receivedMillis, isStable });
     const isTurnOver = open?.connection.hasServed && followed.length > turn.length;
     if (isTurnOver) disconnect();
-    onHeartbeat();
+    offsetMillis = heartbeat.now - receivedMillis;
+    // A later tab needs it if it starts offline.
+    const noted = Number(environment.notes.get(offsetKey));
+    if (!(Math.abs(noted - offsetMillis) < heartbeatMillis)) environment.notes.set(offsetKey, offsetMillis);
+    onHeartbeat(heartbeat);
   }
 
   return {
@@ -188,6 +207,10 @@ export function createStream({ environment, user, onHeartbeat, onChange }: Strea
     disconnect,
     restart,
     fail,
+    deviceTime: () => ({ wallMillis: environment.wallMillis(), offsetMillis }),
+    get serviceMillis(): number | undefined {
+      return state.name === 'online' ? state.heartbeat.now : undefined;
+    },
     get problem(): StreamProblem | undefined {
       const { name } = state;
       return name === 'offline' || name === 'denied' ? name : undefined;

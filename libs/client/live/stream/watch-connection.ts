@@ -32,6 +32,7 @@ export interface WatchConnectionOptions {
   readonly user: string;
   readonly watchers: readonly Watcher[];
   readonly isPoll: boolean;
+  readonly needsShapes: boolean;
   readonly onHeartbeat: (heartbeat: Heartbeat, isFirst: boolean) => void;
   /** Called when bytes arrive. */
   readonly onProgress: () => void;
@@ -94,7 +95,13 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
       knownLength += known.length;
       return known && knownLength <= knownLengthMax ? { ...watched, known } : watched;
     });
-    const request = { user, entities: entities.map(({ watched }) => watched), queries, isPoll };
+    const request = {
+      user,
+      entities: entities.map(({ watched }) => watched),
+      queries,
+      isPoll,
+      ...(options.needsShapes && { needsShapes: true }),
+    };
     const startMillis = environment.wallMillis();
     silenceTimer.start(silenceMillisMax);
     const failure = await environment

@@ -403,6 +403,8 @@ describe('browsers in two regions', () => {
     const after = await device.open('account=release');
     const firstFresh = `document.querySelector('#account').screens.find(({ state }) => state === 'fresh').value`;
     expect(await after.evaluate(firstFresh)).toMatchObject({ city: 'Rome', points: 0 });
+    const values = `document.querySelector('#account').screens.flatMap(({ value }) => value ?? [])`;
+    expect(await after.evaluate(`${values}.filter(({ points }) => points !== 0)`)).toEqual([]);
   });
 
   it('keep and pass on 10 changes that only a killed region has', async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { initialListState as loading, nextListState, type ListFact, type ListState } from './list-state.js';
 
-const result = { query: 0, rows: [], hasMore: false, fields: {}, isIncomplete: false, known: '' };
+const result = { query: 0, ids: [], rows: [], hasMore: false, fields: {}, isIncomplete: false, known: '' };
 const current: ListState = { name: 'current', result };
 const outdated: ListState = { name: 'outdated', result };
 const denied: ListState = { name: 'denied', reason: 'Not yours.' };
@@ -11,7 +11,7 @@ describe('a live list', () => {
   it.each<[string, ListState, ListFact, ListState]>([
     ['is current with its first rows', loading, rows, current],
     ['keeps its rows without a stream', current, { kind: 'unwatched' }, outdated],
-    ['keeps its rows while it loads more', current, { kind: 'limit-raised' }, outdated],
+    ['keeps its rows while it loads more', current, { kind: 'query-changed' }, outdated],
     ['is current again with new rows', outdated, rows, current],
     ['keeps loading without a stream', loading, { kind: 'unwatched' }, loading],
     ['drops its rows at a denial', current, { kind: 'denied', reason: 'Not yours.' }, denied],
@@ -26,7 +26,10 @@ describe('a live list', () => {
     const row = (id: string, votes = 0) => ({ id, value: { votes }, seen: {}, conflicts: [] });
     let state = loading;
     const after = (update: object) =>
-      (state = nextListState(state, { kind: 'rows-received', update: { ...result, ...update } }));
+      (state = nextListState(state, {
+        kind: 'rows-received',
+        update: { ...result, ids: undefined, ...update },
+      }));
     after({ ids: ['a', 'b'], rows: [row('a'), row('b')] });
     expect(after({ rows: [row('a', 1)] }).result?.rows).toEqual([row('a', 1), row('b')]);
     expect(after({ ids: ['c', 'a'], rows: [row('c')] }).result?.rows).toEqual([row('c'), row('a', 1)]);

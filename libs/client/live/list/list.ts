@@ -1,0 +1,271 @@
+import type { JsonObject } from '@atoll/api/types.js';
+import { isPending } from '../entity/change.js';
+import type { Entity } from '../entity/entity.js';
+import { shownValue } from '../entity/record.js';
+import { behindMillisMax } from '../entity/round.js';
+import { createObservable } from '../observable.js';
+import type { Watcher, WatcherEvent } from '../stream/watch-connection.js';
+import type { Tab } from '../tab.js';
+import type { LiveState, Row, RowsSnapshot } from '../types.js';
+import { covers } from '../values.js';
+import type { IndexDescription, ListQuery, ListRow, ListUpdate } from '../wire.js';
+import { initialListState, nextListState, type ListFact, type StoredList } from './list-state.js';
+import { placeRows } from './place-rows.js';
+
+/** What a list needs from its tab, besides `Tab`. */
+export interface ListContext {
+  readonly tab: Tab;
+  /** Returns the entity if the tab has it in memory. */
+  entityOf(type: string, id: string): Entity | undefined;
+  /** The entities with a change that is pending, or was saved after this time of the service. */
+  changedSince(type: string, serviceMillis: number): readonly Entity[];
+  /** The index, if the schema file or any list describes it. */
+  indexOf(query: ListQuery): IndexDescription | undefined;
+  /** True if the tab knows that the row is erased, or that the user may not read it. */
+  readonly isRevoked: (type: string, row: ListRow) => boolean;
+  /** Called when the service has sent rows, or has rejected the query. */
+  onResult(list: List): void;
+}
+
+/** The same limits as for a query in a region. */
+const limitDefault = 100;
+const limitMax = 1_000;
+
+/**
+ * The result of a query, as the stream sends it, with the user's changes. list-state.ts draws its states.
+ *
+ * A row has a version, which shows whether it contains a change. A missing row has none: the result may be
+ * older than the user's change, or another user may have changed the entity again. So a list counts as
+ * complete up to a few seconds before its last heartbeat, and places the entities with later changes itself.
+ */
+export class List implements Watcher {
+  readonly snapshots = createObservable(() => this.snapshot());
+  watched: ListQuery;
+  /** The result has the changes that were saved before this time of the service. */
+  completeMillis = -Infinity;
+  private listState = initialListState;
+  private rowsById: ReadonlyMap<string, ListRow> = new Map();
+  private readonly tab: Tab;
+
+  constructor(
+    private readonly context: ListContext,
+    readonly query: ListQuery,
+  ) {
+    this.tab = context.tab;
+    this.watched = query;
+    this.selectIndexFields();
+  }
+
+  get isObserved(): boolean {
+    return this.snapshots.isObserved;
+  }
+
+  get isIdle(): boolean {
+    return !this.isObserved;
+  }
+
+  get result(): ListUpdate | undefined {
+    return this.listState.result;
+  }
+
+  get known(): string | undefined {
+    return this.listState.result?.known;
+  }
+
+  /** The state that the user sees. */
+  get state(): LiveState {
+    const { listState, tab } = this;
+    if (listState.name === 'denied') return 'denied';
+    if (tab.problem) return tab.problem;
+    if (!this.shownResult) return 'loading';
+    if (listState.name === 'outdated' || !tab.stream.isFresh) return 'syncing';
+    return this.page().ahead.length > 0 ? 'syncing' : 'fresh';
+  }
+
+  rowOf(id: string): ListRow | undefined {
+    return this.rowsById.get(id);
+  }
+
+  loadMore(): void {
+    const limit = Math.min(limitMax, this.limit + (this.query.limit ?? limitDefault));
+    if (limit === this.limit) return;
+    this.changeQuery({ limit });
+    this.tab.update();
+  }
+
+  receive(event: WatcherEvent, isFirst: boolean): void {
+    if ('denied' in event) this.step({ kind: 'denied', reason: event.denied });
+    if ('rows' in event) this.receiveRows(event, isFirst);
+    this.context.onResult(this);
+  }
+
+  /** Takes the result from the store, unless the list has a newer one. */
+  restore({ result, completeMillis }: StoredList): void {
+    const { name } = this.listState;
+    // A running stream sends only its differences to the rows that the list has.
+    const mayReplace = name === 'outdated' && (this.isIdle || this.tab.stream.problem !== undefined);
+    if (name !== 'loading' && !(mayReplace && completeMillis > this.completeMillis)) return;
+    this.completeMillis = completeMillis;
+    this.step({ kind: 'restored', result });
+    this.selectIndexFields();
+  }
+
+  /** Drops a row that the user must not see any more. The next stream sends it again if it is allowed. */
+  revoke(id: string): void {
+    const row = this.rowOf(id);
+    if (!row || !this.context.isRevoked(this.query.type, row)) return;
+    this.step({ kind: 'rows-revoked', isRevoked: (one) => one === row });
+    this.changeQuery({});
+  }
+
+  onHeartbeat(): void {
+    const { serviceMillis = -Infinity } = this.tab.stream;
+    if (this.listState.name === 'current') this.completeMillis = serviceMillis - behindMillisMax;
+  }
+
+  onUnwatched(): void {
+    this.step({ kind: 'unwatched' });
+  }
+
+  /** Called after `clear` or `close`. */
+  dropMemory(): void {
+    this.step({ kind: 'memory-dropped' });
+  }
+
+  private get limit(): number {
+    return this.watched.limit ?? limitDefault;
+  }
+
+  private get shownResult(): ListUpdate | undefined {
+    const { result } = this;
+    return result && this.tab.mayShow(this.query.type, result.fields) ? result : undefined;
+  }
+
+  private receiveRows(update: ListUpdate, isFirst: boolean): void {
+    const { tab, context } = this;
+    const { type } = this.query;
+    // A row that has left while no stream reported on it may have been erased, or be denied.
+    const mayHaveMissed = isFirst || this.listState.name === 'outdated';
+    const earlier = mayHaveMissed ? (this.result?.rows ?? []) : [];
+    tab.schema.onDescribed(type, update.fields);
+    this.step({ kind: 'rows-received', update });
+    this.onHeartbeat();
+    this.selectIndexFields();
+    for (const { id } of earlier) if (!this.rowOf(id)) tab.refreshStored({ type, id });
+    for (const { id, erased } of [...update.rows, ...(update.erasedRows ?? [])])
+      if (erased) tab.onErased({ type, id }, erased);
+    for (const { id } of update.rows) {
+      const entity = context.entityOf(type, id);
+      if (entity?.view.record.status.name === 'denied') entity.refresh();
+    }
+    // The result is missing a saved version. The region that has this version may have failed, or another
+    // user may have changed the entity again. A refresh finds that out.
+    for (const entity of this.page().ahead) if (entity.view.pending === 0) entity.refresh();
+  }
+
+  /** Rows cannot be placed without the fields of the index. */
+  private selectIndexFields(): void {
+    const { select } = this.watched;
+    const index = select && (this.result?.index ?? this.context.indexOf(this.query));
+    if (!select || !index) return;
+    const names = [...index.by, index.orderBy ?? []].flat().map(({ name }) => name);
+    const missing = names.filter((name) => !select.includes(name));
+    if (missing.length > 0) this.changeQuery({ select: [...select, ...new Set(missing)] });
+  }
+
+  /** The stream then opens a new connection. */
+  private changeQuery(parts: Partial<ListQuery>): void {
+    this.watched = { ...this.watched, ...parts };
+    this.step({ kind: 'query-changed' });
+  }
+
+  private step(fact: ListFact): void {
+    const before = this.result;
+    this.listState = nextListState(this.listState, fact);
+    if (this.result !== before) this.rowsById = new Map(this.result?.rows.map((row) => [row.id, row]));
+  }
+
+  /**
+   * True if the list must show the entity instead of its row. The row may contain pending changes, or be
+   * missing saved ones.
+   */
+  private isAheadOf({ view: { pending, record } }: Entity, row: ListRow | undefined): boolean {
+    if (record.status.name === 'denied') return false;
+    if (row === undefined) return true;
+    return pending > 0 || (record.value !== undefined && !covers(row.seen, record.seen));
+  }
+
+  /** The entity with the user's changes; `undefined` if it is deleted. */
+  private rowFrom(entity: Entity, row: ListRow | undefined): Row<JsonObject> | undefined {
+    const { id, type } = entity.watched;
+    const { pending, record } = entity.view;
+    const isRowUsable = row !== undefined && !this.context.isRevoked(type, row);
+    if (!isRowUsable || (record.value !== undefined && entity.shownValue !== undefined)) {
+      const value = entity.shownValue;
+      return value ? { id, value, pending, conflicts: record.conflicts } : undefined;
+    }
+    // The tab has only this row, which has selected fields, or has arrived after the change.
+    const changes = record.changes.filter(
+      (change) => isPending(change) && (change.tries === 0 || covers(change.version ?? {}, row.seen)),
+    );
+    const described = this.tab.schema.complete(type, { value: row.value, fields: this.result?.fields });
+    const value = shownValue({ ...record, ...described, changes });
+    return value ? { id, value, pending, conflicts: row.conflicts } : undefined;
+  }
+
+  /** The rows to show, and the entities for which they differ from the result. */
+  private page(): Pick<RowsSnapshot<JsonObject>, 'rows' | 'hasMore'> & { ahead: Entity[] } {
+    const { tab, context, query, limit, shownResult: result } = this;
+    const { type } = query;
+    const rowOf = (id: string): ListRow | undefined => result && this.rowOf(id);
+    const ofRows = (result?.rows ?? []).flatMap(({ id }) => context.entityOf(type, id) ?? []);
+    const own = this.listState.name === 'denied' ? [] : context.changedSince(type, this.placesSinceMillis());
+    const changed = [...new Set([...ofRows, ...own])].filter((one) =>
+      this.isAheadOf(one, rowOf(one.watched.id)),
+    );
+    const rowsOfChanged = new Map(
+      changed.map((one) => [one.watched.id, this.rowFrom(one, rowOf(one.watched.id))]),
+    );
+    // A stream can still send a revoked row: its rule was asked earlier, or its region is behind.
+    const allowed = (result?.rows ?? []).filter((row) => !context.isRevoked(type, row));
+    const received = allowed.map(({ id, value, conflicts }) => ({
+      id,
+      value: tab.schema.complete(type, { value, fields: result?.fields }).value,
+      pending: 0,
+      conflicts,
+    }));
+    const index = context.indexOf(query);
+    const page = { rows: received, hasMore: result?.hasMore ?? false };
+    const { rows, hasMore } = index
+      ? placeRows(page, rowsOfChanged, query, index)
+      : {
+          ...page,
+          rows: received.flatMap((row) =>
+            rowsOfChanged.has(row.id) ? (rowsOfChanged.get(row.id) ?? []) : row,
+          ),
+        };
+    const shown = rows.slice(0, limit);
+    const ids = new Set(shown.map(({ id }) => id));
+    const ahead = changed.filter(({ watched: { id } }) => ids.has(id) || rowOf(id));
+    return { rows: shown, hasMore: hasMore || rows.length > limit, ahead };
+  }
+
+  /** Without a result, an offline list shows all that the user has written. Online, the result comes soon. */
+  private placesSinceMillis(): number {
+    const { problem, serviceMillis = Infinity } = this.tab.stream;
+    if (this.shownResult) return this.completeMillis;
+    return problem ? -Infinity : serviceMillis - behindMillisMax;
+  }
+
+  private snapshot(): RowsSnapshot<JsonObject> {
+    const { listState, state } = this;
+    const { select } = this.query;
+    const { rows, hasMore } = this.page();
+    const selected = (row: Row<JsonObject>): Row<JsonObject> => ({
+      ...row,
+      value: Object.fromEntries(Object.entries(row.value).filter(([name]) => select?.includes(name))),
+    });
+    const reason = listState.name === 'denied' ? listState.reason : undefined;
+    return { rows: select ? rows.map(selected) : rows, hasMore, state, reason };
+  }
+}

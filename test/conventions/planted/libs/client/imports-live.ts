@@ -1,0 +1,3 @@
+import { shows } from './live/shows.js';
+
+export const planted = shows;
