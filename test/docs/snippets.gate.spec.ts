@@ -83,8 +83,12 @@ function errorsIn(snippets: readonly Snippet[]): readonly string[] {
   const host = ts.createCompilerHost(options);
   host.getCurrentDirectory = () => repositoryRoot;
   host.directoryExists = (path) => folders.has(path) || ts.sys.directoryExists(path);
-  host.fileExists = (path) => files.has(path) || ts.sys.fileExists(path);
-  host.readFile = (path) => (files.has(path) ? withGivenNames(files.get(path)!) : ts.sys.readFile(path));
+  const isGenerated = (path: string): boolean => folders.has(dirname(path)) && path.endsWith('live-schema.json');
+  host.fileExists = (path) => files.has(path) || isGenerated(path) || ts.sys.fileExists(path);
+  host.readFile = (path) => {
+    if (isGenerated(path)) return '{ "browserFormat": 1, "types": {} }';
+    return files.has(path) ? withGivenNames(files.get(path)!) : ts.sys.readFile(path);
+  };
   const program = ts.createProgram([...files.keys()], options, host);
   return [...files].flatMap(([path, { document, line }]) => {
     const source = program.getSourceFile(path)!;

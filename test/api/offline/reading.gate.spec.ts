@@ -169,7 +169,7 @@ describe('a list offline', () => {
     await shows(tab, `live.job('gone2')`, { state: 'denied' });
     await stores(tab, 'Pump 2', false);
     const us = createRegionClient({ region: 'us', url: service.atoll.regions.us });
-    await eraseEntity(us, { type: 'job', id: 'gone4' }, { reason: 'A test' }).finally(() => us.close());
+    await eraseEntity(us, { type: 'job', id: 'gone4', reason: 'A test', dryRun: false }).finally(() => us.close());
     await stores(tab, 'Pump 4', false);
     service.setNetwork('offline');
     await shows(tab, list, rows('gone6'));
