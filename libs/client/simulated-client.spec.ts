@@ -52,6 +52,15 @@ describe('the client', () => {
       },
     ],
     [
+      'sheds calls if its busy caller keeps making more than it can send',
+      {
+        ...overload,
+        capacity: Infinity,
+        callers: [{ atMillis: 0, chain: ['write'], count: 6_000, everyMillis: 0.5 }],
+        stalls: [{ atMillis: 0, millis: 100, turns: 60, phase: 'immediates' }],
+      },
+    ],
+    [
       'retries only a few calls, and in the same region, if that region is overloaded',
       { ...overload, troubles: [{ kind: 'overloaded', region: 'us', atMillis: 0, millis: 9_000 }] },
     ],

@@ -2641,6 +2641,15 @@ export const mutants = [
   },
   {
     rule: 'ADR-14',
+    name: 'a queue that keeps growing does not age',
+    file: 'libs/client/http/wait-time.ts',
+    find: '!lane.fallsBehind()',
+    replace: 'true',
+    spec: 'libs/client/simulated-client.spec.ts',
+    test: 'more than it can send',
+  },
+  {
+    rule: 'ADR-14',
     name: 'calls that wait for other regions use the local lane',
     file: 'libs/client/http/call-queue.ts',
     find: 'call.waitsForRegions ? waiting : local',

@@ -122,6 +122,8 @@ export class CallLane {
   private counted = new Set<SentRequest>();
   private countedCalls = 0;
   private sentCalls = 0;
+  /** New calls minus sent calls since the last tick; `-Infinity` if no call was queued then. */
+  private excessCalls = -Infinity;
   private bytes = 0;
   private window: number;
   private halvings = 0;
@@ -149,8 +151,10 @@ export class CallLane {
         return oldest ? oldest.sentMillis <= millis : this.sentCalls > 0;
       },
       reportedMillis: () => this.recentMillis,
+      fallsBehind: () => this.excessCalls > 0,
       onTick: () => {
         this.pump();
+        this.excessCalls = this.queued.size > 0 ? 0 : -Infinity;
         return this.bytes > 0;
       },
     });
@@ -158,6 +162,7 @@ export class CallLane {
 
   /** @throws RequestRejected `overloaded` if the queue is too old for a new call */
   checkAge(): void {
+    this.excessCalls += 1;
     if (this.queued.size === 0) return;
     const [oldest] = this.queued;
     const { queueMillis } = this.context.options;
@@ -337,6 +342,7 @@ export class CallLane {
     this.counted = renewed(this.counted).add(request);
     this.countedCalls += entries.length;
     this.sentCalls += entries.length;
+    this.excessCalls -= entries.length;
     const [first] = entries as [Entry];
     if (first.shared !== undefined && entries.length >= sharing.callsMin) return this.share(request, entries);
     // The connection ends this call, and knows whether it was sent.

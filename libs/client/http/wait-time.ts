@@ -11,6 +11,8 @@ interface WaitingLane {
   waitsSince(millis: number): boolean;
   /** How long requests wait in the region, as it has reported last. */
   reportedMillis(): number;
+  /** Whether calls were queued at the last tick, and more have come since than the lane could send. */
+  fallsBehind(): boolean;
   /** Returns false to stop the clock. */
   onTick(): boolean;
 }
@@ -25,7 +27,8 @@ interface WaitingLane {
  *                                                                response, so the stall counts now
  * ```
  *
- * It also counts as far as the region reports a queue of its own.
+ * It also counts as far as the region reports a queue of its own, and while a queue keeps growing: only
+ * shedding can end that.
  */
 export class WaitTime {
   millis = 0;
@@ -60,7 +63,7 @@ export class WaitTime {
     const elapsedMillis = this.tickedMillis - beganMillis;
     const isStall = elapsedMillis > tickMillisMax;
     const mostMillis = isStall ? Math.min(elapsedMillis, this.stallMillisMax) : elapsedMillis;
-    const sureMillis = isStall ? Math.min(mostMillis, lane.reportedMillis()) : elapsedMillis;
+    const sureMillis = isStall && !lane.fallsBehind() ? Math.min(mostMillis, lane.reportedMillis()) : mostMillis;
     this.millis += sureMillis + (lane.waitsSince(stallBeganMillis) ? stallMillis : 0);
     this.cancel = clock.after(tickMillis, () => this.tick(beganMillis, mostMillis - sureMillis), true);
     if (!lane.onTick()) this.stop();
