@@ -12,7 +12,7 @@ type BoardRow = Row<EntityValue<Boards['entities']['board']>>;
 /** A board, or with the id `mine` the user's cards of all boards. */
 export function Board({ id, boards, send }: { id: string; boards: readonly BoardRow[]; send: Send }) {
   const isMine = id === 'mine';
-  // One list for all columns: a moved card is in its new column at once, also offline.
+  // One list serves all columns.
   const list = isMine
     ? live.card.list('byAssignee', { where: { assignee: me.id } })
     : live.card.list('byBoard', { where: { board: id } });
@@ -23,8 +23,6 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
 
   const cards = rows.filter(({ value }) => !isDeleted(value)).sort((a, b) => a.value.rank - b.value.rank);
   const deleted = rows.filter(({ value }) => isDeleted(value));
-  const opened = cards.find((card) => card.id === openId);
-  if (openId && !opened) open(undefined);
   const boardOf = (id: string) => boards.find((board) => board.id === id)?.value;
   const columnsOf = (id: string) =>
     Object.entries(boardOf(id)?.columns ?? {})
@@ -33,7 +31,7 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
   const addColumn = (key: string) =>
     live.board(id).update({ columns: { at: { [key]: { lower: Date.now() } } } });
   const tileOf = (card: Row<Card>) => (
-    <CardTile key={card.id} card={card} isOpen={card === opened} onClick={() => open(card.id)} />
+    <CardTile key={card.id} card={card} isOpen={card.id === openId} onClick={() => open(card.id)} />
   );
 
   return (
@@ -66,14 +64,8 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
           <Columns board={id} names={columnsOf(id)} cards={cards} openId={openId} open={open} send={send} />
         )}
       </div>
-      {opened && (
-        <CardDetails
-          key={opened.id}
-          card={opened}
-          columns={columnsOf(opened.value.board)}
-          close={() => open(undefined)}
-          send={send}
-        />
+      {openId && (
+        <CardDetails key={openId} id={openId} columnsOf={columnsOf} close={() => open(undefined)} send={send} />
       )}
     </main>
   );

@@ -1,9 +1,8 @@
 import { useEffect, useRef, type KeyboardEvent } from 'react';
 import { EditorView, keymap } from '@codemirror/view';
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next';
-import type { Row } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
-import { users, type Card } from '../model.js';
+import { isDeleted, users, type Card } from '../model.js';
 import { dueDays, formatDay } from './controls.js';
 import { OverwrittenValues } from './overwritten-values.js';
 import { live, me, useLive, type Send } from './session.js';
@@ -11,13 +10,21 @@ import { live, me, useLive, type Send } from './session.js';
 const allLabels: Card['labels'] = ['bug', 'design', 'docs', 'urgent'];
 
 interface Props {
-  card: Row<Card>;
-  columns: readonly string[];
+  id: string;
+  columnsOf: (board: string) => readonly string[];
   close: () => void;
   send: Send;
 }
 
-export function CardDetails({ card: { id, value }, columns, close, send }: Props) {
+/** It follows the card and not its row, because a card can leave the list while the user types. */
+export function CardDetails({ id, columnsOf, close, send }: Props) {
+  const { value } = useLive(live.card(id));
+  const isGone = value === null || (value && isDeleted(value));
+  useEffect(() => {
+    if (isGone) close();
+  }, [isGone, close]);
+  if (!value || isGone) return null;
+
   const { update } = live.card(id);
   const { title, column, assignee, labels, votes } = value;
   const days = dueDays(value);
@@ -50,7 +57,7 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
         <label>
           Column
           <select value={column} onChange={({ target }) => update({ column: target.value })}>
-            {columns.map((name) => (
+            {columnsOf(value.board).map((name) => (
               <option key={name}>{name}</option>
             ))}
           </select>

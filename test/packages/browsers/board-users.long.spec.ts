@@ -191,6 +191,19 @@ describe('typing', () => {
     expect(await ada.frame.getByRole('heading', { level: 1 }).textContent()).toBe('Launch');
     expect(await input.inputValue()).toBe('Half a title');
   });
+
+  it('continues in an open card that leaves “My cards”, and ends when the card is deleted', async (context) => {
+    await createBoard('Handover', ['Taken']);
+    await write('card', 'acme:Taken', [set('assignee', 'cleo')]);
+    const cleo = await open(context, 'cleo', 'My cards', 'Taken');
+    await cleo.type('End', ' Half');
+    await write('card', 'acme:Taken', [set('assignee', 'ada')]);
+    await cleo.button('Taken').waitFor({ state: 'detached' });
+    await cleo.page.keyboard.type(' done.');
+    expect(await cleo.description()).toEqual(['Old. Half done.']);
+    await act('us', 'ada', 'Taken', 'delete');
+    await cleo.field('Title').waitFor({ state: 'detached' });
+  });
 });
 
 describe('a change that is not saved', () => {
