@@ -65,7 +65,13 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
         )}
       </div>
       {openId && (
-        <CardDetails key={openId} id={openId} columnsOf={columnsOf} close={() => open(undefined)} send={send} />
+        <CardDetails
+          key={openId}
+          id={openId}
+          columnsOf={columnsOf}
+          close={() => open(undefined)}
+          send={send}
+        />
       )}
     </main>
   );

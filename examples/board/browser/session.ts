@@ -1,12 +1,13 @@
 import { useSyncExternalStore } from 'react';
 import { connectLive, type Subscribable } from '@atoll/client/live';
 import { findUser, type Boards } from '../model.js';
+import schema from './live-schema.json' with { type: 'json' };
 
 // The address has the user, so an offline reload needs no request to find out who is signed in.
 export const me = findUser(new URLSearchParams(location.search).get('user'))!;
 export const token = { Authorization: `Bearer ${me.id}` };
 
-export const live = connectLive<Boards>({ url: '/live', user: me.id, headers: () => token });
+export const live = connectLive<Boards>({ url: '/live', user: me.id, schema, headers: () => token });
 export const useLive = <T>(source: Subscribable<T>) => useSyncExternalStore(source.subscribe, source.current);
 export const newId = () => `${me.team}:${crypto.randomUUID()}`;
 
@@ -83,7 +84,7 @@ export async function signOut() {
   if (live.current().state !== 'offline') await Promise.race([live.saved(), pause(3_000)]);
   const discard = live.current().pending + busyCards.length > 0;
   if (discard && !confirm('Discard the changes that are not saved?')) return;
-  await live.clear();
+  await live.clear({ discard });
   // End the session on your server here. `clear` needs it to save the last changes.
   otherTabs.postMessage(null);
   forgetUser();
