@@ -221,7 +221,10 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       ];
       for (const [code, change] of invalid) {
         const { outcomes } = await sync(id, [change, update(like)]);
-        expect(outcomes, JSON.stringify(change)).toEqual([{ code, rejected: expect.any(String) }]);
+        const isNeverStored = code === 'mutation_expired' || undefined;
+        expect(outcomes, JSON.stringify(change)).toEqual([
+          { code, rejected: expect.any(String), isNeverStored },
+        ]);
         expect(JSON.stringify(outcomes)).not.toMatch(/\b(us|eu|secret)\b|127\.0/);
       }
       expect(await storedEvents(id)).toBe(0);
