@@ -1,6 +1,6 @@
 import { useState } from 'react';
 import { Alert, Rejections } from './alerts.js';
-import { Board } from './board.js';
+import { Board, myCards } from './board.js';
 import { AddForm, Avatar } from './controls.js';
 import { live, me, newId, post, requests, signOut, useLive, type Send } from './session.js';
 
@@ -17,6 +17,7 @@ export default function App() {
   const unsaved = pending + useLive(requests).length;
   const state = liveState === 'fresh' && unsaved > 0 ? 'syncing' : liveState;
   const boards = useLive(live.board.list('byTeam', { where: { team: me.team } })).rows;
+  useLive(myCards()); // stores the list for offline use
   const [current, choose] = useState<string>();
   const [problem, setProblem] = useState<string>();
   // The first board is chosen only once, because a new board can sort before it.

@@ -9,13 +9,13 @@ import { live, me, useLive, type Send } from './session.js';
 
 type BoardRow = Row<EntityValue<Boards['entities']['board']>>;
 
+export const myCards = () => live.card.list('byAssignee', { where: { assignee: me.id } });
+
 /** A board, or with the id `mine` the user's cards of all boards. */
 export function Board({ id, boards, send }: { id: string; boards: readonly BoardRow[]; send: Send }) {
   const isMine = id === 'mine';
   // One list serves all columns.
-  const list = isMine
-    ? live.card.list('byAssignee', { where: { assignee: me.id } })
-    : live.card.list('byBoard', { where: { board: id } });
+  const list = isMine ? myCards() : live.card.list('byBoard', { where: { board: id } });
   const { rows, hasMore, state } = useLive(list);
   const team = useLive(live.team(me.team)).value;
   const [openId, open] = useState<string>();

@@ -441,6 +441,7 @@ describe('without a network', () => {
     await bob.type('End', ' Typed offline.');
     await bob.button('My cards').click();
     await expect.poll(() => bob.titlesIn('Train')).toEqual(['Ticket']);
+    await expect.poll(() => bob.titlesIn('Support')).toEqual(['Invoice shows the wrong tax']);
 
     await page.reload();
     await bob.button('Tunnel').click();
