@@ -2,7 +2,7 @@ import { parseArgs } from 'node:util';
 import { runSeeds, seedsFrom } from './seeds.js';
 import { features } from './world/swarm.js';
 
-const usage = 'usage: npm run sim -- [--seed N] [--seeds COUNT] [--with FEATURE] [--quiet]\n';
+const usage = 'usage: npm run sim -- [--seed N] [--seeds COUNT] [--with FEATURE]... [--quiet]\n';
 
 /** Undefined if the arguments are invalid. */
 function parseOptions(): { readonly seeds: readonly number[]; readonly quiet: boolean } | undefined {
@@ -11,15 +11,15 @@ function parseOptions(): { readonly seeds: readonly number[]; readonly quiet: bo
       options: {
         seed: { type: 'string', default: '1' },
         seeds: { type: 'string', default: '1' },
-        with: { type: 'string' },
+        with: { type: 'string', multiple: true, default: [] },
         quiet: { type: 'boolean', default: false },
       },
     });
     const [first, count] = [Number(values.seed), Number(values.seeds)];
     const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(count) && count >= 1;
-    const feature = features.find((name) => name === values.with);
-    if (!isRange || feature !== values.with) return undefined;
-    return { seeds: seedsFrom(first, count, feature && [feature]), quiet: values.quiet };
+    const wanted = values.with.flatMap((given) => features.find((name) => name === given) ?? []);
+    if (!isRange || wanted.length < values.with.length) return undefined;
+    return { seeds: seedsFrom(first, count, wanted), quiet: values.quiet };
   } catch {
     return undefined;
   }

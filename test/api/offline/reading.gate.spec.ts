@@ -34,6 +34,14 @@ describe('a row of a list', () => {
     await shows(tab, `live.job('open6')`, { value: { title: 'Pump 6' }, state: 'offline' });
   });
 
+  it('is the base of a change that was made before the stored lists were read', async () => {
+    const { tab: first } = await openJobs('early');
+    await first.close();
+    service.setNetwork('offline');
+    const before = `addEventListener('DOMContentLoaded', () => live.job('early2').update({ visits: { increment: 1 } }))`;
+    await shows(await device.open({ before }), `live.job('early2')`, { value: { title: 'Pump 2', visits: 1 } });
+  });
+
   it('does not show a pending change twice', async () => {
     const { tab, list } = await openJobs('twice');
     service.setNetwork('one-way');

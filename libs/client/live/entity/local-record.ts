@@ -81,7 +81,7 @@ export interface LocalRecord {
   addEdit(edit: MadeEdit, origin: Addition['origin']): void;
   /** Adds a change from the journal. */
   takeOver(addition: Addition): void;
-  /** Shows and stores the row of a list, if it is newer and no change is pending. */
+  /** Shows and stores the row of a list, if it is newer and cannot contain a pending change. */
   takeRow(): void;
   /** Stores the additions, and reads the record again. */
   reload(): void;
@@ -106,8 +106,8 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
   let shownRejections: readonly StoredRejection[] = [];
   let isLoaded = false;
   let additions: readonly Unwritten[] = [];
-  /** The last row that `takeRow` has tried. Its version may be lost, and must then not return. */
-  let triedRow: Known['row'];
+  /** The last row that `takeRow` has taken. Its version may be lost, and must then not return. */
+  let takenRow: Known['row'];
   /** The rejections in place of a record that has vanished from the store. They are only in memory. */
   let lost: EntityRecord | undefined;
   /** The record that the store had when the tab last used it. */
@@ -150,10 +150,11 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
   }
 
   function takeRow(): void {
-    const known = view.pending === 0 ? tab.lookUp(entity) : {};
-    if (known.row === undefined || known.row === triedRow) return;
-    triedRow = known.row;
-    if (withNewerRow(view.record, known) !== view.record) append(known);
+    const known = view.pending === 0 || !view.record.value ? tab.lookUp(entity) : {};
+    if (known.row === undefined || known.row === takenRow) return;
+    if (withNewerRow(view.record, known) === view.record) return;
+    takenRow = known.row;
+    append(known);
   }
 
   function append(addition: Unwritten): void {
@@ -191,7 +192,7 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     additions = additions.flatMap((one) => (keepsPending && one.change ? { ...one, row: undefined } : []));
     unstored = kept(unstored);
     stored = unstored && kept(stored);
-    lost = triedRow = undefined;
+    lost = takenRow = undefined;
     isReloadQueued = false;
     replace(kept(view.record) ?? emptyRecord(entity));
   }

@@ -35,6 +35,7 @@ describe('a request', () => {
     isObserved: true,
     observedTexts: [],
     isRegionFresh: true,
+    isHeld: false,
   };
   type Case = [string, Partial<EntityRecord>, Partial<EntityInTab>];
 

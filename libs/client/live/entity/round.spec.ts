@@ -7,6 +7,7 @@ import { begin, finish, type FinishedRound, type RoundResult } from './round.js'
 
 type Response = (SyncResponse | HttpFailure) & { readonly hasWaited?: true };
 
+const atOnce = { now: { wallMillis: 0 }, endedCreations: new Set<string>() };
 const seen = { us: 1 };
 const loaded = { ...emptyRecord({ type: 'item', id: '1' }), fields: {}, value: {}, seen, after: seen };
 const change = (id: string): Change => createChange(loaded, null, { id, kind: 'delete', operations: [] });
@@ -39,7 +40,7 @@ const behindAfterWait: Response = { ...behind, hasWaited: true };
 /** Runs one round for each response. The keys are `key-1`, `key-2` and so on. */
 function afterRounds(responses: readonly Response[], first = withOneChange): FinishedRound {
   let keys = 0;
-  const start = { name: 'round', newKey: () => `key-${(keys += 1)}` };
+  const start = { name: 'round', newKey: () => `key-${(keys += 1)}`, ...atOnce };
   let finished: FinishedRound = { record: first, result: 'no-progress', isRefreshed: false };
   for (const response of responses) {
     const { record, round } = begin(finished.record, start);
@@ -120,7 +121,7 @@ describe('a round', () => {
   });
 
   it('ignores its response if a later round has begun', () => {
-    const start = { name: 'earlier', newKey: () => 'key' };
+    const start = { name: 'earlier', newKey: () => 'key', ...atOnce };
     const earlier = begin(withOneChange, start);
     const { record } = begin(earlier.record, { ...start, name: 'later' });
     const finished = finish(record, earlier.round, stored, { hasWaited: false, textSync: undefined });
