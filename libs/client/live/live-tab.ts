@@ -1,7 +1,7 @@
-import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
+import type { EntityRef, Seen } from '@atoll/api/types.js';
 import { AtollError, invalidRequest } from '../errors.js';
 import { cached } from './cached.js';
-import type { Creation } from './entity/change.js';
+import type { Change, Creation } from './entity/change.js';
 import { creationOf, hasEnded, withAwaited } from './entity/creations.js';
 import { createEntity, type Entity } from './entity/entity.js';
 import { createJournal } from './entity/journal.js';
@@ -17,7 +17,7 @@ import type { Environment, TabMessage } from './environment.js';
 import type { List } from './list/list.js';
 import { TabLists } from './list/tab-lists.js';
 import { createObservable, type Observable } from './observable.js';
-import { createPageSchema } from './page-schema.js';
+import { createAppSchema } from './app-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import { createStream } from './stream/stream.js';
 import { initialTabState, nextTabState } from './tab-state.js';
@@ -62,7 +62,7 @@ export function createLiveTab(
   user: string,
   types: Readonly<Record<string, TypeDescription>>,
 ): LiveTab {
-  const schema = createPageSchema(environment.notes, types);
+  const schema = createAppSchema(environment.notes, types);
   const journal = createJournal(environment);
   const snapshots = createObservable(snapshot);
   const stream = createStream({
@@ -105,7 +105,7 @@ export function createLiveTab(
     clear,
     close,
     lookUp,
-    mayShow: (type, fields) => schema.mayShow(type, fields, stream.problem !== undefined),
+    mayShow: (type, fields) => schema.mayShow(type, fields, stream.problem === 'offline'),
     creations: () =>
       [...entities.values()].flatMap(({ view }) => (view.pending > 0 && creationOf(view.record)) || []),
     mayHaveEnded,
@@ -133,7 +133,7 @@ export function createLiveTab(
     for (const entity of entities.values()) if (!entity.isIdle) entity.local.reload();
   });
   const started = start();
-  takeOverJournal();
+  const takenOver = takeOverJournal();
 
   function entityOf({ type, id }: EntityRef): Entity {
     const create = (): Entity => createEntity(tab, { type, id });
@@ -213,12 +213,9 @@ export function createLiveTab(
     });
   }
 
-  function lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Known {
+  function lookUp(entity: EntityRef, names?: readonly string[]): Known {
     const { type } = entity;
-    const { fields = descriptions.get(type) ?? schema.fieldsOf(type), row } = lists.lookUp(
-      entity,
-      operations,
-    );
+    const { fields = descriptions.get(type) ?? schema.fieldsOf(type), row } = lists.lookUp(entity, names);
     return { fields, row };
   }
 
@@ -233,8 +230,10 @@ export function createLiveTab(
   }
 
   /** Adds the changes that other tabs had not stored when they ended. */
-  function takeOverJournal(): void {
-    for (const { entity, addition } of journal.readOthers()) entityOf(entity).local.takeOver(addition);
+  function takeOverJournal(): readonly Change[] {
+    const copies = journal.readOthers();
+    for (const { entity, addition } of copies) entityOf(entity).local.takeOver(addition);
+    return copies.map(({ addition }) => addition.change);
   }
 
   function onRevoked(record: EntityRecord): void {
@@ -304,9 +303,12 @@ export function createLiveTab(
   function takeRecords(records: readonly EntityRecord[], isFirstRead: boolean): void {
     // The user may have made changes already, which could not know the stored creations.
     const creations = records.flatMap((record) => creationOf(record) ?? []);
-    const storedIds = new Set(records.flatMap(({ changes }) => changes.map(({ id }) => id)));
+    const earlierIds = new Set(
+      [...takenOver, ...records.flatMap(({ changes }) => changes)].map(({ id }) => id),
+    );
     for (const { view, local } of isFirstRead && creations.length > 0 ? entities.values() : []) {
-      if (view.pending > 0) local.transactInBackground((record) => withAwaited(record, creations, storedIds));
+      if (view.pending > 0)
+        local.transactInBackground((record) => withAwaited(record, creations, earlierIds));
     }
     for (const record of records) {
       noteStored(keyOf(record), record);
@@ -419,8 +421,10 @@ export function createLiveTab(
   function shownState(pending: number): LiveState {
     if (tab.problem) return tab.problem;
     if (state.name === 'starting') return 'loading';
-    const isWaiting = findWatchers().some(({ state }) => state === 'loading' || state === 'syncing');
-    return pending > 0 || isWaiting ? 'syncing' : 'fresh';
+    if (pending > 0) return 'syncing';
+    return findWatchers().some(({ state }) => state === 'loading' || state === 'syncing')
+      ? 'syncing'
+      : 'fresh';
   }
 
   function snapshot(): TabSnapshot {

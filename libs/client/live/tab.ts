@@ -1,9 +1,9 @@
-import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
+import type { EntityRef, Seen } from '@atoll/api/types.js';
 import type { Creation } from './entity/change.js';
 import type { Journal } from './entity/journal.js';
 import type { EntityRecord, Known, TextSync } from './entity/record.js';
 import type { Environment } from './environment.js';
-import type { PageSchema } from './page-schema.js';
+import type { AppSchema } from './app-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import type { Stream } from './stream/stream.js';
 import type { FieldDescriptions } from './wire.js';
@@ -13,7 +13,7 @@ export interface Tab {
   readonly environment: Environment;
   readonly user: string;
   readonly stream: Stream;
-  readonly schema: PageSchema;
+  readonly schema: AppSchema;
   readonly journal: Journal;
   /** The problem of the whole tab, if any. All entities and lists show it as their state. */
   readonly problem: StreamProblem | undefined;
@@ -24,9 +24,9 @@ export interface Tab {
   /**
    * The description of the type, and the row of the entity in a live list, as far as the tab has them.
    *
-   * @param operations the row needs only their fields. Default: it has all fields
+   * @param names the fields that the row needs. Default: all
    */
-  lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Known;
+  lookUp(entity: EntityRef, names?: readonly string[]): Known;
   /** False if a value with this description may have another schema than the application. */
   mayShow(type: string, fields: FieldDescriptions | undefined): boolean;
   /** The pending creations of all entities. */

@@ -307,6 +307,7 @@ describe('a change', () => {
   });
 
   it('is merged with a waiting write of its field, but not across a change of another kind', async () => {
+    await items().change('film', like);
     const browser = startBrowser();
     const { item } = await browser.openOffline('film');
     const raise = (value: number) => ({ field: 'best', op: 'raise', value }) as const;
@@ -320,6 +321,16 @@ describe('a change', () => {
     await item.saved();
     const merged = [set('any', 1_200), raise(499), lower(0), like, set('any', 'end')];
     expect(browser.sentOperations()).toEqual(merged.map((operation) => [operation]));
+  });
+
+  it('is not merged with a creation that would then come second', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('creation');
+    const changes = [set('any', 1), set('list', 'a'), set('any', 2)];
+    for (const change of changes) item.change(change);
+    browser.setOnline(true);
+    await item.saved();
+    expect(browser.sentOperations()).toEqual(changes.map((change) => [change]));
   });
 
   it('is not merged with one that was sent', async () => {
@@ -1237,7 +1248,7 @@ it('a row with selected fields does not become the value of its live object', as
   expect(list.current().rows.map(({ value }) => value)).toEqual([{ likes: 0 }]);
   const item = live.item('selected');
   item.change(like);
-  expect(item.current().value).toHaveProperty('tags');
+  expect(item.current().value).toBeUndefined();
   expect(list.current().rows[0]?.value).toEqual({ likes: 1 });
   await item.saved();
   expect(item.current().value).toMatchObject({ likes: 1, any: 'kept' });

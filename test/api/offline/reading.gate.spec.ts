@@ -39,7 +39,9 @@ describe('a row of a list', () => {
     await first.close();
     service.setNetwork('offline');
     const before = `addEventListener('DOMContentLoaded', () => live.job('early2').update({ visits: { increment: 1 } }))`;
-    await shows(await device.open({ before }), `live.job('early2')`, { value: { title: 'Pump 2', visits: 1 } });
+    await shows(await device.open({ before }), `live.job('early2')`, {
+      value: { title: 'Pump 2', visits: 1 },
+    });
   });
 
   it('does not show a pending change twice', async () => {
@@ -61,6 +63,10 @@ describe('a row of a list', () => {
     expect(await tab.evaluate(`show(${list}).rows.map(({ value }) => value)`)).toEqual(
       ['Pump 4', 'Valve', 'Pump 6'].map((title) => ({ title })),
     );
+    await tab.evaluate(`live.job('select4').update({ team: 'next' })`);
+    await shows(tab, jobsOf('next', `select: ['title']`), { rows: [{ value: { title: 'Pump 4' } }] });
+    await shows(tab, jobsOf('next'), rows());
+    await shows(tab, `liveText(live.job('select4'), 'report')`, { isLoaded: false, pending: 1 });
   });
 });
 
@@ -100,6 +106,15 @@ describe('a stored value of an earlier release', () => {
     await shows(tab, `live.job('file2')`, { value: { parts: { seal: 2 } } });
     await stores(tab, 'seal');
     await stores(tab, '"parts":{}', false);
+  });
+
+  it('is replaced by the row of a newer list', async () => {
+    const list = await storeEarlier('row');
+    service.setNetwork('hanging');
+    const tab = await device.open();
+    await shows(tab, list, { state: 'fresh' });
+    service.setNetwork('offline');
+    await shows(tab, `live.job('row2')`, { value: { parts: {}, visits: 0 } });
   });
 
   it.each(['offline', 'hanging'] as const)(
@@ -177,7 +192,9 @@ describe('a list offline', () => {
     await shows(tab, `live.job('gone2')`, { state: 'denied' });
     await stores(tab, 'Pump 2', false);
     const us = createRegionClient({ region: 'us', url: service.atoll.regions.us });
-    await eraseEntity(us, { type: 'job', id: 'gone4', reason: 'A test', dryRun: false }).finally(() => us.close());
+    await eraseEntity(us, { type: 'job', id: 'gone4', reason: 'A test', dryRun: false }).finally(() =>
+      us.close(),
+    );
     await stores(tab, 'Pump 4', false);
     service.setNetwork('offline');
     await shows(tab, list, rows('gone6'));

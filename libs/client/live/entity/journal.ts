@@ -15,8 +15,16 @@ export interface Copy {
 }
 
 export interface Journal {
-  /** Numbers the addition. `isCopied` is false if the browser has no room. */
-  write(entity: EntityRef, addition: Omit<Addition, 'source'>): Addition & { readonly isCopied: boolean };
+  /**
+   * Numbers the addition. `isCopied` is false if the browser has no room.
+   *
+   * @param mayCopy false after a failed copy: the record must not get a later number first
+   */
+  write(
+    entity: EntityRef,
+    addition: Omit<Addition, 'source'>,
+    mayCopy: boolean,
+  ): Addition & { readonly isCopied: boolean };
   /** True if this key of the notes has a copy. */
   isCopy(key: string): boolean;
   has(addition: Addition): boolean;
@@ -34,12 +42,15 @@ export function createJournal(environment: Environment): Journal {
   let tab: string | undefined;
   let seq = 0;
   return {
-    write(entity, unnumbered) {
+    write(entity, unnumbered, mayCopy) {
       tab ??= `${environment.wallMillis()}-${randomHex(environment, 8)}`;
       const addition = { ...unnumbered, source: { tab, seq: (seq += 1) } };
       const origin = addition.origin && { resets: addition.origin.resets };
       const copy: Copy = { entity, addition: { ...addition, origin } };
-      return { ...addition, isCopied: environment.store.isDurable() && notes.set(keyOf(addition), copy) };
+      return {
+        ...addition,
+        isCopied: mayCopy && environment.store.isDurable() && notes.set(keyOf(addition), copy),
+      };
     },
     isCopy: (key) => key.startsWith(prefix),
     has: (addition) => notes.get(keyOf(addition)) !== undefined,

@@ -9,6 +9,7 @@ import {
   add,
   createChange,
   emptyRecord,
+  hasPreview,
   isDisposable,
   keyOf,
   shownValue,
@@ -106,7 +107,9 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
   let shownRejections: readonly StoredRejection[] = [];
   let isLoaded = false;
   let additions: readonly Unwritten[] = [];
-  /** The last row that `takeRow` has taken. Its version may be lost, and must then not return. */
+  /**
+   * The last row that `takeRow` has taken. It is taken only once, because a region may have lost its version.
+   */
   let takenRow: Known['row'];
   /** The rejections in place of a record that has vanished from the store. They are only in memory. */
   let lost: EntityRecord | undefined;
@@ -131,17 +134,31 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     // A row with `select` cannot become the value, but the change is based on it. Until there is a value,
     // lists show the row.
     const beforeRow = basis.value === undefined ? emptyRecord(entity) : basis;
-    const seen = { ...withRow(beforeRow, tab.lookUp(entity, edit.operations)), changes: basis.changes };
+    const seen = {
+      ...withRow(
+        beforeRow,
+        tab.lookUp(
+          entity,
+          edit.operations.map(({ field }) => field),
+        ),
+      ),
+      changes: basis.changes,
+    };
     const change =
       seen.value === basis.value
         ? createChange(basis, shown, edit)
         : createChange(seen, shownValueOf(seen), edit);
-    const addition = tab.journal.write(entity, { ...(basis !== record && known), change, origin });
+    const addition = tab.journal.write(
+      entity,
+      { ...(basis !== record && known), change, origin },
+      !hasUncopied(),
+    );
     additions = [...additions, addition];
     const next = add(record, addition, tab.textSync);
     // Only the new change is applied. `shownValue` would apply all pending changes again.
     const { fields } = tab.schema.complete(entity.type, { fields: next.fields, value: null });
-    show(next, fields && next.status.name !== 'denied' ? preview(fields, shown ?? null, change) : shown);
+    if (!hasPreview(next)) show(next, next.value);
+    else show(next, fields ? preview(fields, shown ?? null, change) : shown);
     reload();
   }
 
@@ -150,10 +167,12 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
   }
 
   function takeRow(): void {
-    const known = view.pending === 0 || !view.record.value ? tab.lookUp(entity) : {};
-    if (known.row === undefined || known.row === takenRow) return;
-    if (withNewerRow(view.record, known) === view.record) return;
-    takenRow = known.row;
+    const { record, pending } = view;
+    const { fields, row } = pending === 0 || !record.value ? tab.lookUp(entity) : {};
+    if (row === undefined || row === takenRow || !tab.mayShow(entity.type, fields)) return;
+    const known = { fields, row, hasNewerFields: !tab.mayShow(entity.type, record.fields) };
+    if (withNewerRow(record, known) === record) return;
+    takenRow = row;
     append(known);
   }
 
@@ -282,6 +301,10 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       unstored = { ...record, resets: union(record.resets, lost.resets) };
   }
 
+  function hasUncopied(): boolean {
+    return additions.some(({ isCopied }) => isCopied === false);
+  }
+
   function hasCopy(addition: Unwritten): boolean {
     return tab.journal.has(addition as Addition);
   }
@@ -353,7 +376,7 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       return unstored === undefined;
     },
     get hasUncopied(): boolean {
-      return additions.some(({ isCopied }) => isCopied === false);
+      return hasUncopied();
     },
   };
 }

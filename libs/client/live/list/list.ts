@@ -27,6 +27,11 @@ export interface ListContext {
   onResult(list: List): void;
 }
 
+interface ShownPage extends Pick<RowsSnapshot<JsonObject>, 'rows' | 'hasMore'> {
+  /** The entities for which the rows differ from the result. */
+  readonly ahead: readonly Entity[];
+}
+
 /** The same limits as for a query in a region. */
 const limitDefault = 100;
 const limitMax = 1_000;
@@ -45,6 +50,9 @@ export class List implements Watcher {
   completeMillis = -Infinity;
   private listState = initialListState;
   private rowsById: ReadonlyMap<string, ListRow> = new Map();
+  /** A snapshot is computed after each transaction of the tab, so unchanged rows must cost little. */
+  private readonly completedRows = new WeakMap<ListRow, Row<JsonObject>>();
+  private readonly selectedValues = new WeakMap<JsonObject, JsonObject>();
   private readonly tab: Tab;
 
   constructor(
@@ -74,12 +82,7 @@ export class List implements Watcher {
 
   /** The state that the user sees. */
   get state(): LiveState {
-    const { listState, tab } = this;
-    if (listState.name === 'denied') return 'denied';
-    if (tab.problem) return tab.problem;
-    if (!this.shownResult) return 'loading';
-    if (listState.name === 'outdated' || !tab.stream.isFresh) return 'syncing';
-    return this.page().ahead.length > 0 ? 'syncing' : 'fresh';
+    return this.stateOf(() => this.page());
   }
 
   rowOf(id: string): ListRow | undefined {
@@ -141,6 +144,15 @@ export class List implements Watcher {
     return result && this.tab.mayShow(this.query.type, result.fields) ? result : undefined;
   }
 
+  private stateOf(page: () => ShownPage): LiveState {
+    const { listState, tab } = this;
+    if (listState.name === 'denied') return 'denied';
+    if (tab.problem) return tab.problem;
+    if (!this.shownResult) return 'loading';
+    if (listState.name === 'outdated' || !tab.stream.isFresh) return 'syncing';
+    return page().ahead.length > 0 ? 'syncing' : 'fresh';
+  }
+
   private receiveRows(update: ListUpdate, isFirst: boolean): void {
     const { tab, context } = this;
     const { type } = this.query;
@@ -195,59 +207,63 @@ export class List implements Watcher {
     return pending > 0 || (record.value !== undefined && !covers(row.seen, record.seen));
   }
 
-  /** The entity with the user's changes; `undefined` if it is deleted. */
-  private rowFrom(entity: Entity, row: ListRow | undefined): Row<JsonObject> | undefined {
-    const { id, type } = entity.watched;
-    const { pending, record } = entity.view;
-    const isRowUsable = row !== undefined && !this.context.isRevoked(type, row);
-    if (!isRowUsable || (record.value !== undefined && entity.shownValue !== undefined)) {
-      const value = entity.shownValue;
-      return value ? { id, value, pending, conflicts: record.conflicts } : undefined;
-    }
-    // The tab has only this row, which has selected fields, or has arrived after the change.
+  /** The entity with the user's changes; `undefined` if it is deleted, or if its value is unknown. */
+  private rowFrom(entity: Entity, ownRow: ListRow | undefined): Row<JsonObject> | undefined {
+    const { tab, context } = this;
+    const { watched, view, shownValue: whole } = entity;
+    const { id, type } = watched;
+    const { pending, record } = view;
+    const isLoaded = record.value !== undefined && whole !== undefined;
+    // Otherwise a row is the base. It has selected fields, or has arrived after the change.
+    const row = isLoaded ? undefined : (ownRow ?? tab.lookUp(watched, this.watched.select).row);
+    if (row === undefined || context.isRevoked(type, { ...row, id }))
+      return whole ? { id, value: whole, pending, conflicts: record.conflicts } : undefined;
     const changes = record.changes.filter(
       (change) => isPending(change) && (change.tries === 0 || covers(change.version ?? {}, row.seen)),
     );
-    const described = this.tab.schema.complete(type, { value: row.value, fields: this.result?.fields });
+    const described = tab.schema.complete(type, {
+      value: row.value,
+      fields: this.result?.fields ?? record.fields,
+    });
     const value = shownValue({ ...record, ...described, changes });
     return value ? { id, value, pending, conflicts: row.conflicts } : undefined;
   }
 
-  /** The rows to show, and the entities for which they differ from the result. */
-  private page(): Pick<RowsSnapshot<JsonObject>, 'rows' | 'hasMore'> & { ahead: Entity[] } {
-    const { tab, context, query, limit, shownResult: result } = this;
+  private page(): ShownPage {
+    const { context, query, limit, shownResult: result } = this;
     const { type } = query;
-    const rowOf = (id: string): ListRow | undefined => result && this.rowOf(id);
-    const ofRows = (result?.rows ?? []).flatMap(({ id }) => context.entityOf(type, id) ?? []);
-    const own = this.listState.name === 'denied' ? [] : context.changedSince(type, this.placesSinceMillis());
-    const changed = [...new Set([...ofRows, ...own])].filter((one) =>
-      this.isAheadOf(one, rowOf(one.watched.id)),
+    const rowOf = ({ watched }: Entity): ListRow | undefined => result && this.rowOf(watched.id);
+    const entities = new Set(
+      this.listState.name === 'denied' ? [] : context.changedSince(type, this.placesSinceMillis()),
     );
-    const rowsOfChanged = new Map(
-      changed.map((one) => [one.watched.id, this.rowFrom(one, rowOf(one.watched.id))]),
-    );
-    // A stream can still send a revoked row: its rule was asked earlier, or its region is behind.
-    const allowed = (result?.rows ?? []).filter((row) => !context.isRevoked(type, row));
-    const received = allowed.map(({ id, value, conflicts }) => ({
-      id,
-      value: tab.schema.complete(type, { value, fields: result?.fields }).value,
-      pending: 0,
-      conflicts,
-    }));
-    const index = context.indexOf(query);
+    const received: Row<JsonObject>[] = [];
+    for (const row of result?.rows ?? []) {
+      const entity = context.entityOf(type, row.id);
+      if (entity) entities.add(entity);
+      // A stream can still send a revoked row: its rule was asked earlier, or its region is behind.
+      if (!entity || !context.isRevoked(type, row)) received.push(this.completed(row));
+    }
+    const changed = [...entities].filter((entity) => this.isAheadOf(entity, rowOf(entity)));
+    const changedRows = new Map(changed.map((one) => [one.watched.id, this.rowFrom(one, rowOf(one))]));
     const page = { rows: received, hasMore: result?.hasMore ?? false };
-    const { rows, hasMore } = index
-      ? placeRows(page, rowsOfChanged, query, index)
-      : {
-          ...page,
-          rows: received.flatMap((row) =>
-            rowsOfChanged.has(row.id) ? (rowsOfChanged.get(row.id) ?? []) : row,
-          ),
-        };
+    const { rows, hasMore } =
+      changed.length === 0 ? page : placeRows(page, changedRows, query, context.indexOf(query));
     const shown = rows.slice(0, limit);
-    const ids = new Set(shown.map(({ id }) => id));
-    const ahead = changed.filter(({ watched: { id } }) => ids.has(id) || rowOf(id));
+    const ids = new Set(changed.length === 0 ? [] : shown.map(({ id }) => id));
+    const ahead = changed.filter((entity) => ids.has(entity.watched.id) || rowOf(entity));
     return { rows: shown, hasMore: hasMore || rows.length > limit, ahead };
+  }
+
+  private completed(row: ListRow): Row<JsonObject> {
+    const known = this.completedRows.get(row);
+    if (known) return known;
+    const { value } = this.tab.schema.complete(this.query.type, {
+      value: row.value,
+      fields: this.result?.fields,
+    });
+    const completed = { id: row.id, value, pending: 0, conflicts: row.conflicts };
+    this.completedRows.set(row, completed);
+    return completed;
   }
 
   /** Without a result, an offline list shows all that the user has written. Online, the result comes soon. */
@@ -258,14 +274,21 @@ export class List implements Watcher {
   }
 
   private snapshot(): RowsSnapshot<JsonObject> {
-    const { listState, state } = this;
+    const { listState, selectedValues } = this;
     const { select } = this.query;
-    const { rows, hasMore } = this.page();
-    const selected = (row: Row<JsonObject>): Row<JsonObject> => ({
-      ...row,
-      value: Object.fromEntries(Object.entries(row.value).filter(([name]) => select?.includes(name))),
-    });
-    const reason = listState.name === 'denied' ? listState.reason : undefined;
-    return { rows: select ? rows.map(selected) : rows, hasMore, state, reason };
+    const page = this.page();
+    const selected = ({ value: whole, ...row }: Row<JsonObject>): Row<JsonObject> => {
+      const value =
+        selectedValues.get(whole) ??
+        Object.fromEntries(Object.entries(whole).filter(([name]) => select?.includes(name)));
+      selectedValues.set(whole, value);
+      return { ...row, value };
+    };
+    return {
+      rows: select ? page.rows.map(selected) : page.rows,
+      hasMore: page.hasMore,
+      state: this.stateOf(() => page),
+      reason: listState.name === 'denied' ? listState.reason : undefined,
+    };
   }
 }

@@ -17,13 +17,18 @@ interface Page<Row> {
 
 const encoder = new TextEncoder();
 
-/** @param changed by id: the entities with the user's changes; `undefined` for a deleted one */
+/**
+ * @param changed by id: the entities with the user's changes; `undefined` for a deleted one
+ * @param index without it, no row enters or moves
+ */
 export function placeRows<Row extends Placeable>(
   { rows, hasMore }: Page<Row>,
   changed: ReadonlyMap<string, Row | undefined>,
   query: ListQuery,
-  index: IndexDescription,
+  index: IndexDescription | undefined,
 ): Page<Row> {
+  const inPlace = (row: Row): Row | [] => (changed.has(row.id) ? (changed.get(row.id) ?? []) : row);
+  if (index === undefined) return { rows: rows.flatMap(inPlace), hasMore };
   const { where, in: lists, range = {}, order = 'asc' } = query;
   const { by, orderBy } = index;
   const positionOf = ({ id, value }: Placeable): Parameters<typeof compareInIndex>[0] => {

@@ -1,4 +1,4 @@
-import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
+import type { EntityRef } from '@atoll/api/types.js';
 import { cached } from '../cached.js';
 import type { Known } from '../entity/record.js';
 import { covers } from '../values.js';
@@ -42,14 +42,16 @@ export class TabLists {
   }
 
   /** See `Tab.lookUp`. */
-  lookUp({ type, id }: EntityRef, operations?: readonly FieldOperation[]): Known {
+  lookUp({ type, id }: EntityRef, names?: readonly string[]): Known {
     let known: Known = {};
     for (const list of this.byKey.values()) {
       const { query, result, isObserved } = list;
       if (query.type !== type || result === undefined) continue;
-      const { select } = query;
-      const hasFields = !select || operations?.every(({ field }) => select.includes(field));
-      const row = hasFields ? list.rowOf(id) : undefined;
+      const found = list.rowOf(id);
+      const row =
+        found && (!query.select || names?.every((name) => Object.hasOwn(found.value, name)))
+          ? found
+          : undefined;
       // The user has also seen the rows of an earlier screen. Of equal versions, the shown one is the latest.
       const isNewer =
         row &&

@@ -88,6 +88,7 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
   const informed = new Set<Watcher>();
   let heartbeats = 0;
   let lastHeartbeatMillis = 0;
+  let activeMillis = environment.wallMillis();
 
   async function run(): Promise<void> {
     let knownLength = 0;
@@ -124,14 +125,23 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
   }
 
   function onProgress(): void {
-    if (signal.aborted) return;
-    silenceTimer.start(silenceMillisMax);
-    options.onProgress();
+    if (noteActivity()) options.onProgress();
+  }
+
+  /**
+   * False if the connection has ended. No timer runs while a device sleeps, and a heartbeat that has waited
+   * so long has a wrong time.
+   */
+  function noteActivity(): boolean {
+    const silentMillis = environment.wallMillis() - activeMillis;
+    activeMillis += silentMillis;
+    if (!signal.aborted && silentMillis > silenceMillisMax) onEnd();
+    if (!signal.aborted) silenceTimer.start(silenceMillisMax);
+    return !signal.aborted;
   }
 
   function receive(event: WatchEvent): void {
-    if (signal.aborted) return;
-    silenceTimer.start(silenceMillisMax);
+    if (!noteActivity()) return;
     if ('now' in event) {
       const nowMillis = environment.wallMillis();
       heartbeats += 1;

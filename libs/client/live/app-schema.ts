@@ -18,14 +18,14 @@ interface Described {
   readonly fields?: FieldDescriptions | undefined;
 }
 
-export interface PageSchema {
+export interface AppSchema {
   /** True until a heartbeat has had the shapes of all types. */
   readonly needsShapes: boolean;
   fieldsOf(type: string): FieldDescriptions | undefined;
   indexOf(type: string, index: string): IndexDescription | undefined;
   /** Gives each missing field its initial value. The result is only for display, and is never stored. */
   complete<T extends Described>(type: string, described: T): T;
-  /** @param isCutOff the service cannot tell its schema now */
+  /** @param isCutOff the service is unreachable */
   mayShow(type: string, fields: FieldDescriptions | undefined, isCutOff: boolean): boolean;
   onHeartbeat(shapes: Shapes | undefined): void;
   onDescribed(type: string, fields: FieldDescriptions): void;
@@ -33,7 +33,7 @@ export interface PageSchema {
 
 const noteKey = 'shapes';
 
-export function createPageSchema(notes: Notes, file: Readonly<Record<string, TypeDescription>>): PageSchema {
+export function createAppSchema(notes: Notes, file: Readonly<Record<string, TypeDescription>>): AppSchema {
   /** All that the service has reported to this tab. During a deploy, its regions differ. */
   const reported = new Set<string>();
   const shapes = new WeakMap<FieldDescriptions, string>();
