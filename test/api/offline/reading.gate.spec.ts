@@ -29,7 +29,7 @@ describe('a row of a list', () => {
     await shows(tab, list, { rows: [{}, { value: { visits: 1 } }, {}] });
     service.setNetwork('offline');
     expect(await tab.evaluate(`live.job('open2').current().value.title`)).toBe('Pump 2');
-    expect(await tab.evaluate(`live.job('open4').current().value.visits`)).toBe(1);
+    await shows(tab, `live.job('open4')`, { value: { visits: 1 } });
     await tab.reload();
     await shows(tab, `live.job('open6')`, { value: { title: 'Pump 6' }, state: 'offline' });
   });

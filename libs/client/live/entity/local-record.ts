@@ -82,8 +82,13 @@ export interface LocalRecord {
   addEdit(edit: MadeEdit, origin: Addition['origin']): void;
   /** Adds a change from the journal. */
   takeOver(addition: Addition): void;
-  /** Shows and stores the row of a list, if it is newer and cannot contain a pending change. */
-  takeRow(): void;
+  /**
+   * Takes the row of a list, if it is newer and cannot contain a pending change.
+   *
+   * @param isShown the row then replaces a value only when it is stored. Another tab's change can prevent
+   *   that, and the screen would go back
+   */
+  takeRow(isShown: boolean): void;
   /** Stores the additions, and reads the record again. */
   reload(): void;
   /**
@@ -166,14 +171,15 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     append({ ...addition, isCopied: true, isTakenOver: true });
   }
 
-  function takeRow(): void {
+  function takeRow(isShown: boolean): void {
     const { record, pending } = view;
     const { fields, row } = pending === 0 || !record.value ? tab.lookUp(entity) : {};
     if (row === undefined || row === takenRow || !tab.mayShow(entity.type, fields)) return;
     const known = { fields, row, hasNewerFields: !tab.mayShow(entity.type, record.fields) };
     if (withNewerRow(record, known) === record) return;
     takenRow = row;
-    append(known);
+    if (isShown && record.value !== undefined) transactInBackground((found) => withNewerRow(found, known));
+    else append(known);
   }
 
   function append(addition: Unwritten): void {
