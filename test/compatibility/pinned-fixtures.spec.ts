@@ -41,7 +41,7 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2c/unique-secret.json': 'd1cf587471379990f5f02add9f792b0cd1d19ec93299a13b20ea8f7ecfc12a43',
   'protocol-2c/event.json': '2a4c3d0d9f22af2f0fcca231c77d8b3f4c51d40b31995153b7543f79bddd5f39',
   'protocol-2c/messages.json': '1fc209d98687ee4fb93a48cae49a965d41f2becb2795751055fdb7cfc1bcffcf',
-  'protocol-2d/browser.json': '2142a67cb0a7d00b7dbdd3ad6cfbfa1cc7481d40a0753a73af9c11658d691e94',
+  'protocol-2d/browser.json': '1bfe80f9c382ec87b8b4981c0a516d3560e9605e8ae83741bf621798ee58f125',
   'protocol-2d/messages.json': '472d55732c935d65bd7b4ab68c25d46505119d044570b951ae21278df929ff74',
   'protocol-2d/offline-changes.json': '3d35dd0d6a5ec38eeacbf8132aeda42e276ecc9db6ba720a0f7707a1980cd257',
 };

@@ -67,7 +67,7 @@ const constants: Readonly<Record<string, string>> = {
   'Value in an event on Kafka': 'schema/events valueBytesDefault',
   'Highest `valueBytesMax`': 'schema/events valueBytesLimit',
   'Pending changes of an entity': 'client/live/entity/entity pendingMax',
-  'Stored entities': 'client/live/live-tab recordsMax',
+  'Stored entities': 'client/live/entity/stored-records recordsMax',
   'Stored lists': 'client/live/list/list-store listsMax',
   'Size of all stored lists': 'client/live/list/list-store sizeMax',
   'Rows of a list': 'client/live/list/list limitMax',

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { fieldsForBrowsers, type IndexField, type TypeDescription } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { decodeTextFile } from '@atoll/core/encoding/decode-text-file.js';
@@ -22,6 +22,8 @@ export function browserFileOf(types: readonly EntityType[], names: readonly stri
 /** Ignores the layout of the file, which a formatter may have changed. */
 export function isUpToDate(path: string, content: JsonObject): boolean {
   if (!existsSync(path)) return false;
+  if (!statSync(path).isFile())
+    throw usage(`${path} is not a file; give --out a name such as live-schema.json`);
   const text = decodeTextFile(readFileSync(path));
   // Also a file with the markers of a merge conflict can be replaced.
   if (text.trim() !== '' && !text.includes('"browserFormat"'))

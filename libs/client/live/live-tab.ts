@@ -1,5 +1,6 @@
 import type { EntityRef, Seen } from '@atoll/api/types.js';
 import { AtollError, invalidRequest } from '../errors.js';
+import { createAppSchema } from './app-schema.js';
 import { cached } from './cached.js';
 import type { Change, Creation } from './entity/change.js';
 import { creationOf, hasEnded, withAwaited } from './entity/creations.js';
@@ -13,11 +14,11 @@ import {
   type Known,
   type TextSync,
 } from './entity/record.js';
+import { StoredRecords } from './entity/stored-records.js';
 import type { Environment, TabMessage } from './environment.js';
 import type { List } from './list/list.js';
 import { TabLists } from './list/tab-lists.js';
 import { createObservable, type Observable } from './observable.js';
-import { createAppSchema } from './app-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import { createStream } from './stream/stream.js';
 import { initialTabState, nextTabState } from './tab-state.js';
@@ -25,9 +26,8 @@ import type { Tab } from './tab.js';
 import { backoffMillis } from './timer.js';
 import type { LiveState, TabSnapshot } from './types.js';
 import { covers, isEqual } from './values.js';
-import type { FieldDescriptions, ListQuery, TypeDescription } from './wire.js';
+import type { ListQuery, TypeDescription } from './wire.js';
 
-const recordsMax = 1_000;
 /** The limit on entities in memory. Rendering a full list must not replace the objects of its own rows. */
 const entitiesMax = 2_000;
 /** How long `clear` waits for pending changes. */
@@ -81,11 +81,7 @@ export function createLiveTab(
    * their turn.
    */
   const entities = new Map<string, Entity>();
-  const descriptions = new Map<string, FieldDescriptions>();
-  /** The time at which each stored record was written, or `Infinity` if it must not be deleted. */
-  const usedMillis = new Map<string, number>();
-  /** The stored records with a saved change, which a list may have to show. */
-  const savedRecords = new Map<string, EntityRef & { readonly savedMillis: number }>();
+  const stored = new StoredRecords();
   let hasStoreFailed = false;
   let wasCutOff = false;
   let isScheduled = false;
@@ -116,6 +112,9 @@ export function createLiveTab(
     onStored,
     onStoreFailed,
     update,
+    get isStarting(): boolean {
+      return state.name === 'starting';
+    },
     get generation(): number {
       return state.generation;
     },
@@ -141,9 +140,8 @@ export function createLiveTab(
   }
 
   function changedSince(type: string, serviceMillis: number): readonly Entity[] {
-    for (const [key, record] of savedRecords)
-      if (record.type === type && record.savedMillis > serviceMillis && !entities.has(key))
-        entityOf(record).local.reload();
+    for (const entity of stored.savedSince(type, serviceMillis))
+      if (!entities.has(keyOf(entity))) entityOf(entity).local.reload();
     return [...entities.values()].filter(
       ({ watched, view: { pending, record } }) =>
         watched.type === type && (pending > 0 || (record.savedMillis ?? -Infinity) > serviceMillis),
@@ -215,7 +213,7 @@ export function createLiveTab(
 
   function lookUp(entity: EntityRef, names?: readonly string[]): Known {
     const { type } = entity;
-    const { fields = descriptions.get(type) ?? schema.fieldsOf(type), row } = lists.lookUp(entity, names);
+    const { fields = stored.fieldsOf(type) ?? schema.fieldsOf(type), row } = lists.lookUp(entity, names);
     return { fields, row };
   }
 
@@ -250,13 +248,13 @@ export function createLiveTab(
   }
 
   function refreshStored(entity: EntityRef): void {
-    if (usedMillis.has(keyOf(entity)) || lists.hasRow(entity)) entityOf(entity).refresh();
+    if (stored.has(keyOf(entity)) || lists.hasRow(entity)) entityOf(entity).refresh();
   }
 
   function onStored(key: string, record: EntityRecord | undefined): void {
     hasStoreFailed = false;
-    const isNew = !usedMillis.has(key);
-    noteStored(key, record);
+    const isNew = !stored.has(key);
+    stored.note(key, record);
     if (isNew && record) evict();
   }
 
@@ -311,7 +309,7 @@ export function createLiveTab(
         local.transactInBackground((record) => withAwaited(record, creations, earlierIds));
     }
     for (const record of records) {
-      noteStored(keyOf(record), record);
+      stored.note(keyOf(record), record);
       const isRevoked = record.status.name === 'denied' || !isEqual(record.erasures, {});
       if (!isDisposable(record) || isRevoked) entityOf(record).local.reload();
     }
@@ -323,8 +321,7 @@ export function createLiveTab(
 
   function dropMemory(keepsPending: boolean): void {
     state = nextTabState(state, 'memory-dropped');
-    usedMillis.clear();
-    savedRecords.clear();
+    stored.clear();
     stream.restart();
     lists.dropMemory();
     for (const entity of entities.values()) entity.dropMemory(keepsPending);
@@ -393,24 +390,10 @@ export function createLiveTab(
       .map(([, watcher]) => watcher);
   }
 
-  function noteStored(key: string, record: EntityRecord | undefined): void {
-    if (record === undefined) usedMillis.delete(key);
-    else usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
-    const { type = '', id = '', savedMillis } = record ?? {};
-    if (savedMillis === undefined) savedRecords.delete(key);
-    else savedRecords.set(key, { type, id, savedMillis });
-    if (record?.fields) descriptions.set(record.type, record.fields);
-  }
-
   /** Deletes the oldest records above the limit, except those that this tab uses. */
   function evict(): void {
-    const excess = usedMillis.size - recordsMax;
-    if (excess <= 0) return;
-    const oldest = [...usedMillis]
-      .filter(([key, millis]) => millis < Infinity && entities.get(key)?.isIdle !== false)
-      .sort(([, a], [, b]) => a - b);
-    for (const [key] of oldest.slice(0, excess)) {
-      noteStored(key, undefined);
+    for (const key of stored.findExcess((one) => entities.get(one)?.isIdle === false)) {
+      stored.note(key, undefined);
       entities.delete(key);
       environment.store
         .update(key, (record) => (record && isDisposable(record) ? undefined : record))

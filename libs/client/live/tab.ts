@@ -17,6 +17,8 @@ export interface Tab {
   readonly journal: Journal;
   /** The problem of the whole tab, if any. All entities and lists show it as their state. */
   readonly problem: StreamProblem | undefined;
+  /** True until the tab has read its stores. */
+  readonly isStarting: boolean;
   /** Rises with each `clear` or `close`. Work that began in an earlier generation must have no effect. */
   readonly generation: number;
   /** The functions that merge texts. Absent until the tab has a live text. */

@@ -142,7 +142,7 @@ export interface BrowserSchema<S = unknown> {
 export interface LiveApi<S> extends Subscribable<TabSnapshot> {
   /** Returns a type by its name, even if one of these methods has that name. */
   readonly entities: <T extends keyof EntitiesOf<S> & string>(type: T) => LiveType<EntitiesOf<S>[T]>;
-  /** Like `saved` of a live object, for all entities. */
+  /** Waits like `saved` of a live object, for all entities. `current` has the rejections. */
   readonly saved: () => Promise<void>;
   /**
    * Deletes the user's data in all tabs. Call it when the user signs out, before the session ends. It first

@@ -152,8 +152,11 @@ describe('a list offline', () => {
     expect(await after(`live.job('move6').update({ due: '${day(1)}' })`)).toBe('move6,move2,new,move4');
     expect(await after(`live.job('move4').update({ team: 'forbidden' })`)).toBe('move6,move2,new');
     expect(await after(`live.job('move2').delete()`)).toBe('move6,new');
+    await tab.addInitScript(`addEventListener('DOMContentLoaded', () => show(${list}))`);
     await tab.reload();
     await shows(tab, list, rows('move6', 'new'));
+    const shown = `[...new Set(screensOf(${list}).map(({ rows }) => rows.map(({ id }) => id).join()))]`;
+    expect(await tab.evaluate(shown)).toEqual(['', 'move6,new']);
     await device.reconnect();
     await shows(tab, list, { ...rows('move6', 'new', 'move4'), state: 'fresh' });
     const since = `screensOf(${list}).map(({ rows }) => rows.some(({ id }) => id === 'new'))`;

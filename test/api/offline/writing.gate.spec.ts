@@ -57,6 +57,9 @@ describe('a change that mentions a new entity', () => {
     await tab.evaluate(`live.job('half').update({ title: 'forbidden' }); ${visit('half')}`);
     await shows(tab, report, { isLoaded: true });
     await tab.evaluate(`${report}.current().text.insert(0, 'Typed')`);
+    await stores(tab, 'Typed');
+    // The next tab does not use Yjs.
+    await tab.reload();
     await device.reconnect();
     const later = { code: 'creation_rejected', reason: 'This is forbidden.' };
     const rejections = [{ code: 'permission_denied' }, later, { ...later, text: 'Typed' }];

@@ -36,6 +36,7 @@ describe('a request', () => {
     observedTexts: [],
     isRegionFresh: true,
     isHeld: false,
+    isHidden: false,
   };
   type Case = [string, Partial<EntityRecord>, Partial<EntityInTab>];
 
@@ -45,6 +46,7 @@ describe('a request', () => {
     ['a refresh whose request has failed', {}, { refresh: 'sent' }],
     ['the first value', { value: undefined }, {}],
     ['a region that is behind', { status: { name: 'behind' } }, {}],
+    ['a value that may have another schema', {}, { isHidden: true }],
     ['a newer version', { seen: { us: 1 } }, {}],
     ['a text that is not loaded', {}, withText],
     ['a text of an older version', { texts: { body: { ...body, seen: { us: 1 } } } }, withText],

@@ -43,6 +43,8 @@ export interface EntityInTab {
   readonly isRegionFresh: boolean;
   /** True if the first pending change waits for the creation of another entity. */
   readonly isHeld: boolean;
+  /** True if the tab does not show the stored value, because it may have another schema. */
+  readonly isHidden: boolean;
 }
 
 export function needsRequest(record: EntityRecord, inTab: EntityInTab): boolean {
@@ -51,7 +53,7 @@ export function needsRequest(record: EntityRecord, inTab: EntityInTab): boolean 
   if (!isVisible) return false;
   if (refresh !== 'none') return true;
   if (record.status.name === 'denied' || !isObserved) return false;
-  if (record.status.name === 'behind' || record.value === undefined) return true;
+  if (record.status.name === 'behind' || record.value === undefined || inTab.isHidden) return true;
   // One request per notification is not enough: it may reach a region that does not have the reported version
   // yet.
   if (watch.name !== 'unwatched' && !covers(record.seen, watch.reported)) return true;

@@ -139,6 +139,11 @@ export class List implements Watcher {
     return this.watched.limit ?? limitDefault;
   }
 
+  /** Until the tab has read both its records and its lists, either alone would give wrong rows. */
+  private get isStarting(): boolean {
+    return this.tab.isStarting && this.listState.name !== 'current';
+  }
+
   private get shownResult(): ListUpdate | undefined {
     const { result } = this;
     return result && this.tab.mayShow(this.query.type, result.fields) ? result : undefined;
@@ -147,6 +152,7 @@ export class List implements Watcher {
   private stateOf(page: () => ShownPage): LiveState {
     const { listState, tab } = this;
     if (listState.name === 'denied') return 'denied';
+    if (this.isStarting) return 'loading';
     if (tab.problem) return tab.problem;
     if (!this.shownResult) return 'loading';
     if (listState.name === 'outdated' || !tab.stream.isFresh) return 'syncing';
@@ -230,6 +236,7 @@ export class List implements Watcher {
   }
 
   private page(): ShownPage {
+    if (this.isStarting) return { rows: [], hasMore: false, ahead: [] };
     const { context, query, limit, shownResult: result } = this;
     const { type } = query;
     const rowOf = ({ watched }: Entity): ListRow | undefined => result && this.rowOf(watched.id);

@@ -16,6 +16,8 @@ interface Page<Row> {
 }
 
 const encoder = new TextEncoder();
+/** The rows are placed again after each change, and converting a time is slow. */
+const sortKeys = new WeakMap<IndexDescription, WeakMap<JsonObject, Uint8Array>>();
 
 /**
  * @param changed by id: the entities with the user's changes; `undefined` for a deleted one
@@ -32,8 +34,12 @@ export function placeRows<Row extends Placeable>(
   const { where, in: lists, range = {}, order = 'asc' } = query;
   const { by, orderBy } = index;
   const positionOf = ({ id, value }: Placeable): Parameters<typeof compareInIndex>[0] => {
-    const [key = null] = orderBy ? keysIn(value, orderBy) : [];
-    return { id, sortKey: sortKeyOf(key, (text) => encoder.encode(text)) };
+    const cache = sortKeys.get(index) ?? new WeakMap<JsonObject, Uint8Array>();
+    const sortKey =
+      cache.get(value) ??
+      sortKeyOf((orderBy && keysIn(value, orderBy)[0]) ?? null, (text) => encoder.encode(text));
+    sortKeys.set(index, cache.set(value, sortKey));
+    return { id, sortKey };
   };
   const hasKey = (value: JsonObject, field: IndexField): boolean =>
     (lists?.[field.name] ?? [where?.[field.name] ?? null]).some((wanted) =>
@@ -55,11 +61,11 @@ export function placeRows<Row extends Placeable>(
     staying.delete(id);
     if (row === undefined) continue;
     // A region can match more than a browser: a value schema may change the keys of the query.
-    const isSame = (field: IndexField): boolean =>
-      before.has(id) && isEqual(keysIn(before.get(id)?.value ?? {}, field), keysIn(row.value, field));
+    const isSame = ({ name }: IndexField): boolean =>
+      before.has(id) && isEqual(before.get(id)?.value[name], row.value[name]);
     if (!by.every((field) => isSame(field) || hasKey(row.value, field))) continue;
     if (orderBy ? isSame(orderBy) : before.has(id)) staying.set(id, row);
-    else if (!orderBy || isWithin(row.value, orderBy)) moved.push(row);
+    else if (!orderBy || !query.range || isWithin(row.value, orderBy)) moved.push(row);
   }
 
   const placed = rows.flatMap(({ id }) => staying.get(id) ?? []);
