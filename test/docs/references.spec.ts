@@ -164,7 +164,7 @@ const client: Reference = {
     },
   ],
   leftOut: wordsOf(`
-    AsJson AtollErrorOptions BatchChange BatchOutcome CallHeaders CallingSession
+    AsJson AtollErrorOptions BatchChange BatchOutcome BrowserSchema CallHeaders CallingSession
     Conflict ConflictPage ConflictPlace ConflictSide Found
     HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
     PublishedEvent ReservationOutcome Restored Row Saved Selected Session

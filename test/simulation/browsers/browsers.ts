@@ -245,7 +245,12 @@ export class Browsers {
       const [row] = rows;
       if (row) checks.rowShown(name, row.value as ShownValue);
       if (row && state === 'offline' && !browser.isOnline) this.world.tally('list shown offline');
-      checks.checkRow(name, object.current(), row, name === 'ada' && state !== 'denied');
+      checks.checkRow(
+        name,
+        object.current(),
+        row,
+        name === 'ada' && state !== 'denied' && state !== 'loading',
+      );
     });
     return { tab, object, text, list };
   }
