@@ -83,7 +83,8 @@ function errorsIn(snippets: readonly Snippet[]): readonly string[] {
   const host = ts.createCompilerHost(options);
   host.getCurrentDirectory = () => repositoryRoot;
   host.directoryExists = (path) => folders.has(path) || ts.sys.directoryExists(path);
-  const isGenerated = (path: string): boolean => folders.has(dirname(path)) && path.endsWith('live-schema.json');
+  const isGenerated = (path: string): boolean =>
+    folders.has(dirname(path)) && path.endsWith('live-schema.json');
   host.fileExists = (path) => files.has(path) || isGenerated(path) || ts.sys.fileExists(path);
   host.readFile = (path) => {
     if (isGenerated(path)) return '{ "browserFormat": 1, "types": {} }';

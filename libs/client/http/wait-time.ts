@@ -63,7 +63,8 @@ export class WaitTime {
     const elapsedMillis = this.tickedMillis - beganMillis;
     const isStall = elapsedMillis > tickMillisMax;
     const mostMillis = isStall ? Math.min(elapsedMillis, this.stallMillisMax) : elapsedMillis;
-    const sureMillis = isStall && !lane.fallsBehind() ? Math.min(mostMillis, lane.reportedMillis()) : mostMillis;
+    const sureMillis =
+      isStall && !lane.fallsBehind() ? Math.min(mostMillis, lane.reportedMillis()) : mostMillis;
     this.millis += sureMillis + (lane.waitsSince(stallBeganMillis) ? stallMillis : 0);
     this.cancel = clock.after(tickMillis, () => this.tick(beganMillis, mostMillis - sureMillis), true);
     if (!lane.onTick()) this.stop();

@@ -207,7 +207,8 @@ describe('a change from Monday', () => {
     );
     const madeMillis = Date.now();
     await expect.poll(() => Date.now() - madeMillis).toBeGreaterThan(1_500);
-    for (const type of ['job', 'order'] as const) await service.office[type].update(id, { title: 'Tuesday' });
+    await service.office.job.update(id, { title: 'Tuesday' });
+    await service.office.order.update(id, { title: 'Tuesday' });
     await tab.evaluate(moveClock(passedMillis));
     await device.reconnect();
     await shows(tab, 'live', {

@@ -169,7 +169,12 @@ export class ScreenChecks {
     if (object.reason !== undefined) {
       this.world.tally('list of a denied entity');
       this.check(row === undefined, `the list of ${user} has a denied row`);
-    } else if (object.pending > 0 && object.value !== undefined && hasIndex && this.user(user).dropCount === 0) {
+    } else if (
+      object.pending > 0 &&
+      object.value !== undefined &&
+      hasIndex &&
+      this.user(user).dropCount === 0
+    ) {
       this.world.tally('row with a pending change');
       const isSame = isDeepStrictEqual(row?.value ?? null, object.value);
       this.check(

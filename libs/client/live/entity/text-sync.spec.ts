@@ -59,7 +59,12 @@ function afterOutcome(before: EntityRecord, outcome: SyncOutcome): EntityRecord 
     digest: '',
     fields: {},
   };
-  const { record, round } = begin(before, { name: 'round', newKey: () => 'second', now: { wallMillis: 0 }, endedCreations: new Set() });
+  const { record, round } = begin(before, {
+    name: 'round',
+    newKey: () => 'second',
+    now: { wallMillis: 0 },
+    endedCreations: new Set(),
+  });
   return finish(record, round, response, { hasWaited: true, textSync }).record;
 }
 
