@@ -131,7 +131,7 @@ function versionOf(name, path) {
     execFile(path, [versionArgument], { timeout: versionMillisMax }, (error, stdout, stderr) => {
       // `version 17.0.1`, `version "17"`, `go version go1.19`, `postgres (PostgreSQL) 15.1`, `v24.1.0`
       const found =
-        /(?:[Vv]ersion |mmdebstrap |nginx\/|postgres \(PostgreSQL\) |Chromium |Chrome |^v)"?(?:go)?(\d+(?:\.\d+)*)/m.exec(
+        /(?:[Vv]ersion |mmdebstrap |nginx\/|postgres \(PostgreSQL\) |Chromium |Chrome |Firefox |^v)"?(?:go)?(\d+(?:\.\d+)*)/m.exec(
           stdout + stderr,
         );
       resolve(error === null ? found?.[1] : undefined);
