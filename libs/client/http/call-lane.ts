@@ -122,7 +122,7 @@ export class CallLane {
   private counted = new Set<SentRequest>();
   private countedCalls = 0;
   private sentCalls = 0;
-  /** New calls minus sent calls since the last tick; `-Infinity` if no call was queued then. */
+  /** New calls minus sent calls since a tick first found a queue; `-Infinity` if the last tick found none. */
   private excessCalls = -Infinity;
   private bytes = 0;
   private window: number;
@@ -154,7 +154,8 @@ export class CallLane {
       fallsBehind: () => this.excessCalls > 0,
       onTick: () => {
         this.pump();
-        this.excessCalls = this.queued.size > 0 ? 0 : -Infinity;
+        if (this.queued.size === 0) this.excessCalls = -Infinity;
+        else if (this.excessCalls === -Infinity) this.excessCalls = 0;
         return this.bytes > 0;
       },
     });
