@@ -34,6 +34,16 @@ describe('the client', () => {
       },
     ],
     [
+      'takes the calls of two fan-outs, whose queue is long but does not keep growing',
+      {
+        shareRequests: false,
+        callers: [
+          { atMillis: 0, chain: ['write', 'write'], count: 1_500, workMillis: 0.7 },
+          { atMillis: 1_100, chain: ['write'], count: 1_000 },
+        ],
+      },
+    ],
+    [
       'stays in its region if it stalls during a health request',
       {
         handshakeTrips: 3,

@@ -27,6 +27,7 @@ import { messageOf } from '@atoll/core/errors.js';
 import type { Clock } from '../clock.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import { traceQueueWait } from '../tracing.js';
+import { QueueGrowth } from './queue-growth.js';
 import { buildSharedRequest, concernsEachCall, encodeSharedCall, type RegionCall } from './shared-request.js';
 import type { HttpResponse, TimedConnection } from './timed-connection.js';
 import { WaitTime } from './wait-time.js';
@@ -122,12 +123,11 @@ export class CallLane {
   private counted = new Set<SentRequest>();
   private countedCalls = 0;
   private sentCalls = 0;
-  /** New calls minus sent calls since a tick first found a queue; `-Infinity` if the last tick found none. */
-  private excessCalls = -Infinity;
   private bytes = 0;
   private window: number;
   private halvings = 0;
   private readonly waitTime: WaitTime;
+  private readonly growth = new QueueGrowth();
   /** The `WaitTime` at the last response of the process, or when the lane was last empty. */
   private respondedMillis = 0;
   /** The latency of a success. One fast response lowers it, and only many slow ones raise it. */
@@ -151,11 +151,10 @@ export class CallLane {
         return oldest ? oldest.sentMillis <= millis : this.sentCalls > 0;
       },
       reportedMillis: () => this.recentMillis,
-      fallsBehind: () => this.excessCalls > 0,
+      fallsBehind: () => this.growth.isGrowing,
       onTick: () => {
         this.pump();
-        if (this.queued.size === 0) this.excessCalls = -Infinity;
-        else if (this.excessCalls === -Infinity) this.excessCalls = 0;
+        this.growth.onTick(this.queued.size > 0);
         return this.bytes > 0;
       },
     });
@@ -163,7 +162,7 @@ export class CallLane {
 
   /** @throws RequestRejected `overloaded` if the queue is too old for a new call */
   checkAge(): void {
-    this.excessCalls += 1;
+    this.growth.add(1);
     if (this.queued.size === 0) return;
     const [oldest] = this.queued;
     const { queueMillis } = this.context.options;
@@ -343,7 +342,7 @@ export class CallLane {
     this.counted = renewed(this.counted).add(request);
     this.countedCalls += entries.length;
     this.sentCalls += entries.length;
-    this.excessCalls -= entries.length;
+    this.growth.add(-entries.length);
     const [first] = entries as [Entry];
     if (first.shared !== undefined && entries.length >= sharing.callsMin) return this.share(request, entries);
     // The connection ends this call, and knows whether it was sent.

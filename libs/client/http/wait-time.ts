@@ -11,7 +11,7 @@ interface WaitingLane {
   waitsSince(millis: number): boolean;
   /** How long requests wait in the region, as it has reported last. */
   reportedMillis(): number;
-  /** Whether a queue has stood since an earlier tick, and more calls have come than the lane could send. */
+  /** Whether more calls keep arriving than the lane can send. */
   fallsBehind(): boolean;
   /** Returns false to stop the clock. */
   onTick(): boolean;
