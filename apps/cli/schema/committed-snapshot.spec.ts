@@ -54,7 +54,7 @@ describe('`atoll schema browser`', () => {
   const write = (...args: readonly string[]) =>
     atoll('schema', 'browser', '--out', pathOf('live.json'), ...args);
 
-  it('fails a check until the file is written again, also if only a policy has changed', async () => {
+  it('fails a check until the file is written again, even if only a policy has changed', async () => {
     declare({ a: counter() });
     expect(await write('--types', 'order', '--check')).toMatch(/^2 .*does not match the schema/);
     expect(await write('--types', 'order')).toMatch(/^0 .*is written/);
