@@ -544,7 +544,7 @@ describe('a transaction function whose nearest region has missed a write', () =>
     const result = session.transact('u', 'stray', async (tx) =>
       (await tx.user.read('u:1')).value ? 'fresh' : tx.user.update('elsewhere:1', { name: 'a' }),
     );
-    expect(await deployment.world.run(result)).toBe('fresh');
+    expect(await deployment.world.run(result.catch(String))).toBe('fresh');
   });
 
   it.each([

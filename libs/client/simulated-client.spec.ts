@@ -62,6 +62,19 @@ describe('the client', () => {
       },
     ],
     [
+      'sheds a call of a busy caller behind a burst that a slow region has not taken',
+      {
+        ...overload,
+        capacity: Infinity,
+        callers: [
+          { atMillis: 0, chain: ['write'], count: 1_200 },
+          { atMillis: 4_000, chain: ['write'], count: 1 },
+        ],
+        stalls: [{ atMillis: 0, millis: 100, turns: 60, phase: 'immediates' }],
+        troubles: [{ kind: 'slow', region: 'us', atMillis: 0, millis: 9_000, delayMillis: 600 }],
+      },
+    ],
+    [
       'sheds calls if its busy caller keeps making more than it can send',
       {
         ...overload,

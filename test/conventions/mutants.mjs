@@ -2637,7 +2637,7 @@ export const mutants = [
     find: 'lane.waitsSince(stallBeganMillis)',
     replace: 'false',
     spec: 'libs/client/simulated-client.spec.ts',
-    test: 'although its caller is always busy',
+    test: 'behind a burst that a slow region has not taken',
   },
   {
     rule: 'ADR-14',
