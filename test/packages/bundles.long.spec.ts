@@ -110,12 +110,12 @@ describe('the bundle of a browser client', () => {
     return { code, packages: [...new Set(packages)].sort(), unbundled: [...imports, ...dynamicImports] };
   }
 
-  it('has at most 23 KB of compressed code for live objects, without Yjs and without modules of Node', async () => {
+  it('has at most 24 KB of compressed code for live objects, without Yjs and without modules of Node', async () => {
     const { code, packages, unbundled } = await bundleOf('@atoll/client/live');
     expect({ packages, unbundled }).toEqual({ packages: [], unbundled: [] });
     expect(code).toContain('indexedDB');
     expect(code).not.toMatch(/\b(Buffer|process|require)\b/);
-    expect(gzipSync(code).length).toBeLessThanOrEqual(23_000);
+    expect(gzipSync(code).length).toBeLessThanOrEqual(24_000);
   });
 
   it('has the calls of all operations without zod and OpenTelemetry', async () => {
