@@ -67,6 +67,20 @@ describe('close()', () => {
     expect(stdout).toBe(`${Array(5).fill('client_closed').join()}\n0\n`);
   });
 
+  it('reports that a write was not sent if its socket was still connecting', async () => {
+    const url = `http://127.0.0.1:${await freePort()}`;
+    const errors: unknown[] = [];
+    // One of these moments lies between the new socket and its refusal.
+    for (let ticks = 0; ticks < 20; ticks += 1) {
+      const eu = createRegionClient({ region: 'eu', url });
+      const write = eu.remove({ type: 'cart', id: '1' }, { mutationId: 'key' });
+      for (let tick = 0; tick < ticks; tick += 1) await new Promise((resolve) => process.nextTick(resolve));
+      eu.close();
+      errors.push(await write.catch((error: NoResponse) => error.wasSent));
+    }
+    expect(errors).not.toContain(true);
+  });
+
   it('reports that a write may be stored if it was sent', async () => {
     const silent = createServer();
     onTestFinished(() => void silent.close());

@@ -184,11 +184,15 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
       headers,
       ...(signal ? { signal } : {}),
     });
+    let hasConnected = false;
     const fail = (error: Error): void => {
       const { code } = error as NodeJS.ErrnoException;
       const isUntrusted = outgoing.socket instanceof TLSSocket && !outgoing.socket.authorized;
+      // `close` has ended the request before its socket could connect.
+      const wasCutShort = !hasConnected && !inProgress.has(outgoing);
       const wasSent =
         outgoing.socket !== null &&
+        !wasCutShort &&
         !isUntrusted &&
         !resolver.isWaiting() &&
         !(error instanceof HostNameError) &&
@@ -209,7 +213,8 @@ export function connectHttp({ url, name, expected, target }: HttpAddress): HttpC
     outgoing.once('close', () => inProgress.delete(outgoing));
     let wasConnected = false;
     outgoing.once('socket', (socket) => {
-      wasConnected = !socket.connecting;
+      wasConnected = hasConnected = !socket.connecting;
+      if (!wasConnected) socket.once('connect', () => (hasConnected = true));
       idleMillisOf.set(socket, idleMillis);
       // Node removes its own listener when a response has arrived completely, also if the request was just
       // destroyed with an error.
