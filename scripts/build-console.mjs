@@ -84,6 +84,6 @@ async function checkSize(folder, files, max) {
   for (const file of files) bytes += gzipSync(await readFile(join(folder, file))).length;
   if (bytes <= max) return;
   throw new Error(
-    `${files.join(' and ')} of the console have ${bytes} bytes compressed, and may have ${max}`,
+    `${files.join(' and ')} of the console have ${bytes} bytes compressed, but the limit is ${max}`,
   );
 }

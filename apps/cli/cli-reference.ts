@@ -19,7 +19,7 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | --- | --- | --- |
 | \`--settings <file>\` | YAML with \`endpoints\`, \`deployment\`, \`tokenFile\` and \`ca\`. The other options override it | \`ATOLL_OPERATOR_SETTINGS\` |
 | \`--endpoint <region=url...>\` | The regions and their URLs | \`ATOLL_ENDPOINTS\`, separated by semicolons |
-| \`--deployment <name>\` | The deployment that you mean. Any other rejects the command | \`ATOLL_DEPLOYMENT\` |
+| \`--deployment <name>\` | The intended deployment. Any other deployment rejects the command | \`ATOLL_DEPLOYMENT\` |
 | \`--token <token>\` | The access token. \`-\` reads it from standard input | \`ATOLL_TOKEN\` |
 | \`--region <name>\` | The region that gets the request. Default: the first | |
 | \`--port-base <port>\` | The first port of \`atoll dev\`. Default: ${portBaseDefault} | |

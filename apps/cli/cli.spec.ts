@@ -30,7 +30,7 @@ describe('the atoll CLI', () => {
 
 describe('a command that fails', () => {
   it.each([
-    [undefined, 2, /an endpoint is region=url/],
+    [undefined, 2, /an endpoint must be region=url/],
     [130, 130, /^$/],
   ])('after the signal exit code %s ends with %i', async (signalExitCode, wanted, message) => {
     let code: number | undefined;

@@ -59,7 +59,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
   const { name: cliName = 'atoll', defaultSchema, addCommands } = options;
   const cli = new Command(cliName)
     .description('Start Atoll regions on this machine, and operate deployed ones')
-    .addOption(new Option('--output <form>', 'form of the output').choices(['text', 'json']).default('text'))
+    .addOption(new Option('--output <form>', 'output format').choices(['text', 'json']).default('text'))
     .configureHelp({ showGlobalOptions: true })
     .configureOutput({
       writeOut: (text) => streams.out(spellCommands(text, { cliName })),

@@ -49,13 +49,13 @@ describe('a wrong argument', () => {
     [[...read, ...nowhere, '--token', 'sécret€'], /^error: invalid_request: the bearer token has characters/],
     [[...change, ...nowhere, '--mutation-id', 'a\nb'], /^error: invalid_mutation_id: the mutation id has/],
     [['watch', ...nowhere, '--token', '€'], /^error: invalid_request/],
-    [[...read, '--endpoint', 'us=file:///etc/passwd'], /an endpoint is region=url/],
+    [[...read, '--endpoint', 'us=file:///etc/passwd'], /an endpoint must be region=url/],
     [[...read, '--endpoint', 'us=http://me:secret@127.0.0.1:1'], /the endpoint of us must not have a user/],
     [
       [...read, '--endpoint', 'us=http://127.0.0.1:1/?a=1'],
       /the endpoint of us must not have a user, a query/,
     ],
-    [['doctor', '--port-base', '65500'], /the port base is 0 or from 1024 to \d+, not 65500/],
+    [['doctor', '--port-base', '65500'], /the port base must be 0 or from 1024 to \d+, not 65500/],
     [['doctor', '--regions', 'us,us'], /a region is named twice/],
     [['get', 'cart', '1', '--session', ''], /--session is empty/],
     [['doctor', '--regions', 'us,'], /is not a region name/],
@@ -67,8 +67,8 @@ describe('a wrong argument', () => {
     [['dev', '--persist', 'data'], /--persist needs real servers, .* with --servers/],
     [['dev', '--processes', '2'], /--processes needs real servers/],
     [['dev', '--load-balancer'], /--load-balancer needs real servers/],
-    [['build', schema, '--out', linkToSchema], /--out must name another file/],
-    [['build', schema, '--out', schema], /--out must name another file/],
+    [['build', schema, '--out', linkToSchema], /--out must not be the schema file/],
+    [['build', schema, '--out', schema], /--out must not be the schema file/],
     [
       ['dev', '--servers', '--persist', '/dev/fd/atoll/data'],
       /--persist: cannot create the directory \/dev\/fd\/atoll\/data: /,
@@ -101,6 +101,8 @@ describe('atoll status --watch', () => {
 it('`dev stop` looks for the stack with the given port base', async () => {
   expect(await atoll(['dev', 'stop', '--port-base', '1100'])).toMatchObject({
     code: 3,
-    err: expect.stringMatching(/no development stack runs on this machine with port base 1100/) as unknown,
+    err: expect.stringMatching(
+      /no development stack is running on this machine with port base 1100/,
+    ) as unknown,
   });
 });

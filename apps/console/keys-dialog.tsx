@@ -4,9 +4,9 @@ import { areKeysOn, switchKeys, useKeys } from './keys.js';
 const keys = [
   ['/', 'Search, in Entities'],
   ['J', 'Next conflict'],
-  ['K', 'Conflict before'],
+  ['K', 'Previous conflict'],
   ['1 2 …', 'Keep the first value, the second…'],
-  ['?', 'These keys'],
+  ['?', 'This help'],
 ] as const;
 
 /** A button that shows which keys do something. */
@@ -37,7 +37,7 @@ export function KeysDialog() {
             checked={areKeysOn.value}
             onChange={({ currentTarget }) => switchKeys(currentTarget.checked)}
           />{' '}
-          Single keys do something
+          Single-key shortcuts
         </label>
         <form method="dialog">
           <button type="submit">Close</button>

@@ -196,7 +196,7 @@ const contextKey = Symbol.for('atoll.client-context');
  */
 export function contextOf(client: object): ClientContext {
   const { [contextKey]: context } = client as { readonly [contextKey]?: ClientContext };
-  if (context === undefined) throw new TypeError('expected a client that connectAtoll has created');
+  if (context === undefined) throw new TypeError('expected a client created by connectAtoll');
   return context;
 }
 

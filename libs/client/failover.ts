@@ -128,7 +128,7 @@ interface Attempt {
   readonly nextRegions: () => readonly string[];
 }
 
-const noResponse = 'no response, nor to a health request';
+const noResponse = 'no response, even to a health check';
 
 /** Sends calls to the nearest region that serves and is not behind. The first region is the nearest. */
 export class Failover {

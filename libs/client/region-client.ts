@@ -268,7 +268,8 @@ async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
       if (isInterrupted && attempt < processAttemptsMax) continue;
       if (isBadGateway(error))
         error.message +=
-          '. If the region runs, use its admin address, which also leads to processes that are not ready';
+          '. If the region is running, use its admin address, ' +
+          'which also reaches processes that are not ready';
       // An earlier attempt may have been executed.
       throw Object.assign(error, { wasSent });
     }

@@ -63,7 +63,7 @@ it('gives up a response that has stopped', async () => {
   const outcome = outcomeOf(client.text('/metrics'));
   await send(await nextResponse(), 'a');
   vi.advanceTimersByTime(10_000);
-  expect(await outcome).toContain('the response has stopped for 10000 ms');
+  expect(await outcome).toContain('the response stalled for 10000 ms');
 });
 
 it('gives a large request the time that a slow link needs', async () => {

@@ -53,7 +53,10 @@ export async function listenForCalls(
       response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
     };
     if (!timingSafeEqual(hash('sha256', message.headers.authorization ?? '', 'buffer'), expected)) {
-      respond(401, { code: 'not_found', message: 'no development stack with this token runs on this port' });
+      respond(401, {
+        code: 'not_found',
+        message: 'no development stack with this token is running on this port',
+      });
       return;
     }
     bodyOf(message, requestBytesMax)
@@ -95,7 +98,7 @@ export async function call(
   const post = request({ host, port: controlPort(portBase, name), method: 'POST', headers, agent: false });
   post.end(JSON.stringify({ method, args }));
   const { status, body } = await responseTo(post).catch((cause: unknown) => {
-    throw new DevStackError('not_found', 'the development stack no longer runs', { cause });
+    throw new DevStackError('not_found', 'the development stack is no longer running', { cause });
   });
   if (status === 200) return body.result;
   throw new DevStackError(

@@ -136,7 +136,7 @@ export async function findStack(portBase: number): Promise<RunningStack> {
       // It is starting or stopping.
     }
   }
-  throw new DevStackError('not_found', `no development stack runs with port base ${portBase}`);
+  throw new DevStackError('not_found', `no development stack is running with port base ${portBase}`);
 }
 
 /** An ended process can keep its pid: in a container, often nothing collects its exit code. */

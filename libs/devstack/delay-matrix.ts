@@ -54,7 +54,7 @@ function parseFile(path: string): DelayMatrix {
   } catch (cause) {
     throw new DevStackError(
       'bad_option',
-      `the latency is global, none, or a JSON file; cannot read ${path}`,
+      `the latency must be global, none, or a JSON file; cannot read ${path}`,
       {
         cause,
       },

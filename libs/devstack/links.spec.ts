@@ -25,7 +25,7 @@ describe('the links between two regions', () => {
   it.each([
     ['us', 'zz', 'there is no region zz; the regions are us, eu'],
     ['zz', 'us', 'there is no region zz; the regions are us, eu'],
-    ['us', 'us', 'a link joins two different regions'],
+    ['us', 'us', 'a link needs two different regions'],
   ])('do not exist from %s to %s, which is a usage error', (from, to, message) => {
     const find = (): unknown => linksBetween(stack, from, to);
     expect(find).toThrow(message);

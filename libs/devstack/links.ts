@@ -37,7 +37,7 @@ export function linksBetween(
   }
   requireRegions(stack, from, to);
   if (from === to) {
-    throw new DevStackError('bad_option', `a link joins two different regions, and both are ${from}`);
+    throw new DevStackError('bad_option', `a link needs two different regions, but both are ${from}`);
   }
   return [
     { link: stack.link(from, to), direction: oneWay ? 'from-to' : 'both' },

@@ -56,7 +56,9 @@ export function externalServer(region: string, part: StackPart): Server {
       `the ${part} server of ${region} is not part of the stack: it cannot be started or killed`,
     );
   };
-  const faults = rejected(`the ${part} server of ${region} is not part of the stack: it has no faults`);
+  const faults = rejected(
+    `the ${part} server of ${region} is not part of the stack: faults cannot be injected into it`,
+  );
   return { pid: () => undefined, start: reject, kill: reject, killAll: reject, faults };
 }
 
@@ -233,6 +235,6 @@ export async function kafkaServer(
   };
   await prepareKafkaData(options);
   const { running, start, kill } = restartable(() => startKafka(options));
-  const faults = rejected(`Kafka of ${region} is no database`);
+  const faults = rejected(`Kafka of ${region} is not a database`);
   return { pid: () => running()?.identity.pid, start, kill, killAll: kill, faults };
 }

@@ -50,7 +50,7 @@ it('does not find a killed stack, and the next one removes its files', async () 
   writeDescriptor(directory, { ...descriptor, pid: process.pid });
   expect((await findStack(ports.base)).descriptor).toMatchObject(descriptor);
   writeDescriptor(directory, { ...descriptor, pid: 2 ** 30 });
-  await expect(findStack(ports.base)).rejects.toThrow('no development stack runs');
+  await expect(findStack(ports.base)).rejects.toThrow('no development stack is running');
   await makeStackDirectory(ports.base);
   expect(existsSync(directory)).toBe(false);
 });

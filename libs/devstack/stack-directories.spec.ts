@@ -27,6 +27,6 @@ it.each([
 ])('neither writes a token nor finds a stack in %s', (_, prepare) => {
   prepare();
   mkdirSync(join(userDirectory(), '7400-abcdef'), { recursive: true });
-  expect(makeUserDirectory).toThrow('is not a directory of this user');
+  expect(makeUserDirectory).toThrow('is not a directory that this user owns');
   expect(listStackDirectories()).toEqual([]);
 });

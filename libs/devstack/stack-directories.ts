@@ -47,7 +47,8 @@ export function makeUserDirectory(): void {
   if (!isOwnDirectory(path)) {
     throw new DevStackError(
       'directory_unusable',
-      `${path} is not a directory of this user: remove it, or set ${parentVariable} to another directory`,
+      `${path} is not a directory that this user owns: ` +
+        `remove it, or set ${parentVariable} to another directory`,
     );
   }
   chmodSync(path, 0o700);

@@ -83,7 +83,10 @@ export function resolveStackOptions(options: StackOptions): ResolvedStackOptions
   const portBase = options.portBase ?? portBaseDefault;
   const highest = 65_535 - portBlockSize;
   if (!Number.isInteger(portBase) || (portBase !== 0 && (portBase < 1024 || portBase > highest))) {
-    throw new DevStackError('bad_option', `the port base is 0 or from 1024 to ${highest}, not ${portBase}`);
+    throw new DevStackError(
+      'bad_option',
+      `the port base must be 0 or from 1024 to ${highest}, not ${portBase}`,
+    );
   }
   return {
     regions,
@@ -110,7 +113,10 @@ function checkRegions(regions: readonly string[]): void {
     );
   }
   if (regions.length === 0 || regions.length > regionsMax) {
-    throw new DevStackError('bad_option', `a stack has 1 to ${regionsMax} regions, not ${regions.length}`);
+    throw new DevStackError(
+      'bad_option',
+      `a stack must have 1 to ${regionsMax} regions, not ${regions.length}`,
+    );
   }
   if (new Set(regions).size !== regions.length) {
     throw new DevStackError('bad_option', `a region is named twice: ${regions.join()}`);

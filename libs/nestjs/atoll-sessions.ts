@@ -152,7 +152,7 @@ function jobSessionsOf(scope: RequestScope): unknown {
       if (typeof property === 'symbol' || property === 'then' || property in sessionIn)
         return Reflect.get(sessionIn, property) as unknown;
       throw new TypeError(
-        `there are several deployments, so run() passes a function in place of a session; inject AtollSessions<Schema, '${example}' | …>, and write run(options, (sessionIn) => sessionIn('${example}').${property}…)`,
+        `there are several deployments, so run() passes a function instead of a session; inject AtollSessions<Schema, '${example}' | …>, and write run(options, (sessionIn) => sessionIn('${example}').${property}…)`,
       );
     },
   });

@@ -150,7 +150,9 @@ function createDeployments(given: Options, onlyClient: InjectedClient): AtollDep
   const clients = new Map<string, InjectedClient>();
   for (const [name, ofClient] of Object.entries(checkedOptions(deployments))) {
     if (!deploymentNamePattern.test(name))
-      throw invalidRequest(`deployments: a name has 1 to 32 of a-z, 0-9 and -, got "${name}"`);
+      throw invalidRequest(
+        `deployments: a name must have 1 to 32 characters from a-z, 0-9 and -, got "${name}"`,
+      );
     const client = connectAtoll({ ...checkedOptions(ofClient), deployment: ofClient.deployment ?? name });
     clients.set(name, toInjectedClient(client));
   }

@@ -65,7 +65,9 @@ export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDec
   checkText('the type of @OnChange', type);
   const { from = 'now', deployment } = checkedOptions(options, ['from', 'deployment']);
   if (from !== 'now' && from !== 'beginning')
-    throw invalidRequest(`@OnChange('${type}'): from is 'now' or 'beginning', got ${JSON.stringify(from)}`);
+    throw invalidRequest(
+      `@OnChange('${type}'): from must be 'now' or 'beginning', got ${JSON.stringify(from)}`,
+    );
   const deployments = [deployment].flat();
   if (deployments.length === 0)
     throw invalidRequest(`@OnChange('${type}'): the list of deployments is empty`);

@@ -64,10 +64,10 @@ describe('the definition of an index', () => {
   it.each([
     [nine, '9 indexes are declared; the maximum is 8'],
     [{ 'by-board': { by: ['board'] } }, "invalid name 'by-board' for an index"],
-    [{ a: {} }, 'entities.card.indexes.a: an index is {'],
-    [{ a: null }, 'an index is {'],
-    [{ a: { by: 'board' } }, 'an index is {'],
-    [{ a: { by: ['board'], unique: true } }, 'an index is {'],
+    [{ a: {} }, 'entities.card.indexes.a: an index must be {'],
+    [{ a: null }, 'an index must be {'],
+    [{ a: { by: 'board' } }, 'an index must be {'],
+    [{ a: { by: ['board'], unique: true } }, 'an index must be {'],
     [{ a: { by: ['board', 'board'] } }, 'at most 4 different fields'],
     [{ a: { by: ['board', 'priority', 'state', 'archived', 'votes'] } }, 'at most 4 different fields'],
     [{ a: { by: ['toString'] } }, "by names 'toString', but the fields are board, priority"],
@@ -75,7 +75,7 @@ describe('the definition of an index', () => {
     [{ a: { by: ['lines'] } }, "'lines' has the policy add-wins-map"],
     [{ a: { by: ['seats'] } }, "'seats' has the policy bounded-counter"],
     [{ a: { orderBy: 'title' } }, "'title' has the policy multi-value; orderBy needs"],
-    [{ a: { by: ['tags', 'board'] } }, "the set 'tags' is indexed alone"],
+    [{ a: { by: ['tags', 'board'] } }, "the set 'tags' must be indexed alone"],
     [{ a: { by: ['title', 'owner'] } }, 'only one multiValue field'],
   ])('is rejected for %j', (indexes, message) => {
     const declare = () => typeOf(entity({ fields, indexes: indexes as never }));

@@ -154,15 +154,18 @@ function defineIndex(fields: Fields, index: IndexSchema, path: string): Omit<Ind
   const { by: names = [], orderBy: orderName, ...others } = { ...index };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined || !Array.isArray(names) || (names.length === 0 && orderName === undefined))
-    throw invalid("an index is { by: ['field', …], orderBy: 'field' }, with at least one of the two", path);
+    throw invalid(
+      "an index must be { by: ['field', …], orderBy: 'field' }, with at least one of the two",
+      path,
+    );
   if (names.length > byFieldsMax || new Set(names).size < names.length)
-    throw invalid(`by needs at most ${byFieldsMax} different fields`, path);
+    throw invalid(`by takes at most ${byFieldsMax} different fields`, path);
 
   const by = names.map((name: string) => indexedField(fields, name, 'by', path));
   const orderBy = orderName === undefined ? null : indexedField(fields, orderName, 'orderBy', path);
   const set = by.find(({ shape }) => shape === 'elements');
   if (set && by.length > 1)
-    throw invalid(`the set '${set.name}' is indexed alone: remove the other fields from by`, path);
+    throw invalid(`the set '${set.name}' must be indexed alone: remove the other fields from by`, path);
   if (by.filter(({ shape }) => shape === 'siblings').length > 1)
     throw invalid('by can have only one multiValue field', path);
   return { by, orderBy };

@@ -310,7 +310,7 @@ function toElementSchema(schema: ElementSchema): ReturnType<typeof toValueSchema
   const checked = toValueSchema(schema);
   const type = isObject(checked.description) && checked.description.type;
   if (type !== 'object' && type !== 'array') return checked;
-  const detail = `a set has strings, numbers or booleans; for an ${type} per key, use addWinsMap(lastWriterWins(…))`;
+  const detail = `a set can hold only strings, numbers or booleans; for an ${type} per key, use addWinsMap(lastWriterWins(…))`;
   throw new SchemaError('invalid_value_schema', detail);
 }
 
@@ -489,7 +489,10 @@ export function orderedStatus<const Status extends string>(
   }
   const ranks = ranked.map(({ rank }) => readNumber(rank)).filter((rank) => typeof rank === 'number');
   if (new Set(ranks).size !== ranked.length)
-    throw new SchemaError('invalid_options', 'each status needs a number as its rank, and no two the same');
+    throw new SchemaError(
+      'invalid_options',
+      'each status needs a number as its rank, and the ranks must differ',
+    );
   return { policy: core.orderedStatus(names, ranks) };
 }
 

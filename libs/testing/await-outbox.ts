@@ -18,7 +18,7 @@ export async function awaitOutbox(client: RegionClient, type: string): Promise<v
     if (performance.now() > deadline)
       throw new AtollError(
         'not_converged',
-        `${client.region} has not published its records after ${outboxMillisMax} ms: is its Kafka killed?`,
+        `${client.region} has not published its records after ${outboxMillisMax} ms: was its Kafka killed?`,
         { retryable: true },
       );
     await sleep(pollMillis);

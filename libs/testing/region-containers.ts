@@ -409,7 +409,7 @@ async function controlsOf(
     return { url: found.url, target, control: container.getById(target.getId()) };
   };
   const reject = async (): Promise<void> => {
-    throw new Error('regions in containers do not have this fault: start them without `image`');
+    throw new Error('regions in containers do not support this fault: start them without `image`');
   };
   return {
     cut: (region, from) => links.cut(region, from),

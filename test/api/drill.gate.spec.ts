@@ -91,7 +91,7 @@ it('a drill shows the progress of each phase, from its preparation to its last c
   expect([...new Set([...shown].map((line) => line.split(':')[0]))]).toEqual([
     'preparing the data',
     'warming up',
-    'the load runs',
+    'running the load',
     'we sell',
     'looking for writes at risk',
     'waiting for the last responses',
@@ -243,7 +243,7 @@ it('a drill fails within its limits if a write is lost although no database was'
     return turn === 0 ? { ...written, mutationId: newMutationId('us') } : written;
   };
   const { failures, end } = await run({ load, expect: { lostWrites: 5 } });
-  expect(failures).toEqual(['1 lost write had to survive this failure, whatever the limits are']);
+  expect(failures).toEqual(['1 lost write should have survived this failure, regardless of the limits']);
   expect(end?.lostWrites).toMatchObject([{ cause: 'broken-promise', missingIn: ['eu', 'us'] }]);
 });
 
@@ -410,7 +410,7 @@ describe('a drill on a real deployment', () => {
   it('does not start while it already runs, because it would end the faults of the first run', async () => {
     await isHealthy();
     const first = runDeployed({ fault: { run: 'true', revert: 'echo end', mayGoUnnoticed: true } });
-    await expect(runDeployed({})).rejects.toThrow(/not started: it already runs, as process \d+$/);
+    await expect(runDeployed({})).rejects.toThrow(/not started: it is already running, as process \d+$/);
     expect((await first).failures).toEqual([]);
   });
 

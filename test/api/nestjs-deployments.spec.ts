@@ -346,8 +346,8 @@ describe('the start', () => {
 
   it.each([
     [{ deployments: {} }, 'at least one deployment'],
-    [{ deployments: { 'a=b': {} } }, 'a name has 1 to 32 of a-z'],
-    [{ deployments: { Europe: {} } }, 'a name has 1 to 32 of a-z'],
+    [{ deployments: { 'a=b': {} } }, 'a name must have 1 to 32 characters from a-z'],
+    [{ deployments: { Europe: {} } }, 'a name must have 1 to 32 characters from a-z'],
     [{ deploymentOf: undefined }, 'needs the option deploymentOf'],
     [{ nearest: 'us' }, 'there is no option "nearest"'],
   ])('fails with the options %j', async (wrong, message) => {

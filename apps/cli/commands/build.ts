@@ -25,7 +25,7 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         const { loadSchema, namesOf, requireSchema } = await import('../dev/schema.js');
         const [from, path] = [requireSchema(given), resolve(out)];
-        if (isSameFile(from, path)) throw usage(`--out must name another file than the schema ${from}`);
+        if (isSameFile(from, path)) throw usage(`--out must not be the schema file ${from}`);
         const schema = await loadSchema(from);
         const unchecked = findUnchecked(schema.types);
         warnOfUnchecked(unchecked, output);

@@ -695,7 +695,7 @@ describe('with an address that leads to another region or deployment', () => {
 
   it('--port-base selects the development stack although ATOLL_ENDPOINTS is set', async () => {
     vi.stubEnv('ATOLL_ENDPOINTS', endpoints.join(';'));
-    await expect(readEndpoints({ portBase: 1 })).rejects.toThrow('no development stack runs');
+    await expect(readEndpoints({ portBase: 1 })).rejects.toThrow('no development stack is running');
   });
 });
 
@@ -716,7 +716,7 @@ it('atoll status names a stopped stream, and what to do about it', async () => {
   await vi.waitFor(
     async () =>
       expect((await atoll(['status'])).out).toMatch(
-        /us stores nothing more from eu~\S+ on: eu has signed two different events/,
+        /us has stopped storing events at eu~\S+: eu has signed two different events/,
       ),
     { timeout: 10_000 },
   );

@@ -48,14 +48,14 @@ interface ResolveFlags extends StateFlags {
   readonly field?: string;
 }
 
-const pastHelp = 'conflicts that a later write has met, instead of the open ones';
+const pastHelp = 'conflicts that a later write has ended, instead of the open ones';
 
 export function addConflictCommands(cli: Command, invocation: Invocation): void {
   const conflicts = cli.command('conflicts').description('concurrent changes of the same field');
 
   addEndpointOptions(conflicts.command('list').description('the open conflicts, by entity'))
-    .option('--type <type>', 'only of entities of this type')
-    .option('--id <id>', 'only of the entity with this id')
+    .option('--type <type>', 'only entities of this type')
+    .option('--id <id>', 'only the entity with this id')
     .option('--field <field>', 'only in this field, or * for deletes; needs --type')
     .addOption(
       new Option('--decision <who>', 'only those that a user or a rule decides').choices(['user', 'rule']),
@@ -182,7 +182,7 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   if (!isSameVersion && !hasBookkeeping && !dependsOnPlace)
     throw new CommandFailed(
       exitCodes.rejected,
-      'the entity has another version than --observed; run atoll conflicts show again',
+      'the version of the entity differs from --observed; run atoll conflicts show again',
     );
   const { conflict, side } = chooseSide(conflicts, flags);
   const whole = restoreSide(type, { ...conflict, version: observed }, side, { ...entity, version: observed });
@@ -191,7 +191,7 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   const writer = regions.find((one) => one.region === name);
   if (writer === undefined)
     throw usage(
-      `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
+      `this restore must go to the region ${name}; add its endpoint, or choose another with --write-in`,
     );
   const plan = fitToRelease(whole, name, await describeType(writer, ref.type));
   if ('reason' in plan) throw new CommandFailed(exitCodes.rejected, plan.reason);
@@ -258,7 +258,7 @@ function chooseSide(conflicts: readonly Conflict[], flags: ResolveFlags) {
     throw usage(`${keep} is in several conflicts; add --field with one of ${[...places].join(', ')}`);
   if (found[0] === undefined)
     throw usage(
-      `${keep} is no side of the ${stateOf(flags)} conflicts there; atoll conflicts show lists the sides`,
+      `${keep} is not a side of the ${stateOf(flags)} conflicts there; atoll conflicts show lists the sides`,
     );
   return found[0];
 }

@@ -28,7 +28,7 @@ export function addDevCommands(
   );
   dev
     .command('stop')
-    .description('stop the regions that run on this machine, and wait until they have ended')
+    .description('stop the regions that run on this machine, and wait until they have stopped')
     .action((_flags: object, command: Command) =>
       invocation.run(async (output) => {
         const { stopStack } = await import('../dev/stop-stack.js');
@@ -73,7 +73,7 @@ export function addDevOptions(command: Command): Command {
     )
     .option(
       '--load-balancer',
-      'with --servers: put a load balancer that obeys /readyz before the processes of each region',
+      'with --servers: put a load balancer that checks /readyz in front of the processes of each region',
     )
     .addOption(
       new Option('--standbys <kind>', 'standby of each Postgres; implies --servers')

@@ -157,7 +157,7 @@ function readEndpoint(text: string): readonly [string, string] {
   const { protocol, username, password, search, hash } = URL.parse(url) ?? {};
   if (region === '' || (protocol !== 'http:' && protocol !== 'https:')) {
     throw usage(
-      `an endpoint is region=url, for example us=http://127.0.0.1:7410, not ${JSON.stringify(text)}`,
+      `an endpoint must be region=url, for example us=http://127.0.0.1:7410, not ${JSON.stringify(text)}`,
     );
   }
   if ([username, password, search, hash].some(Boolean)) {

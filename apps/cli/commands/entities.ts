@@ -129,7 +129,7 @@ export function addEntityCommands(cli: Command, invocation: Invocation): void {
 
   ofEntity('history', 'the events of an entity, newest first, and how the region merged them')
     .option('--limit <count>', 'maximum number of events', readCount, 20)
-    .option('--after <place>', 'the next page: the place that the last page printed')
+    .option('--after <place>', 'the next page: the position that the last page printed')
     .action((type: string, id: string, flags: HistoryFlags) =>
       invocation.run(async (output) => {
         const region = await connectRegion(flags);

@@ -33,8 +33,8 @@ export function addHandoverCommand(cli: Command, invocation: Invocation): void {
   )
     .requiredOption('--to <region>', 'the region that becomes the leader')
     .option('--all', 'all strong shards, one after another; rejected while a region is out of contact')
-    .option('--force', 'do not wait for the present leader; for a leader that does not respond')
-    .option('--apply', 'make the change; without it, only show the present leader')
+    .option('--force', 'do not wait for the current leader; for a leader that does not respond')
+    .option('--apply', 'make the change; without it, only show the current leader')
     .action((shard: number | undefined, flags: HandoverFlags) =>
       invocation.run((output) => {
         if (flags.all !== true) {
@@ -42,7 +42,7 @@ export function addHandoverCommand(cli: Command, invocation: Invocation): void {
           return handOverShard(shard, flags, output);
         }
         if (shard !== undefined) throw usage('--all takes no shard number');
-        if (flags.force === true) throw usage('--all does not take --force: it needs the present leaders');
+        if (flags.force === true) throw usage('--all does not take --force: it needs the current leaders');
         return handOverAllShards(flags, output);
       }),
     );

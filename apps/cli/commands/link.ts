@@ -55,7 +55,7 @@ export function addLinkCommands(cli: Command, invocation: Invocation): void {
     .argument('<to>', 'region')
     .option(...oneWay)
     .addArgument(new Argument('<millis>', 'delay in each direction, in milliseconds').argParser(readCount))
-    .option('--jitter <millis>', 'additional random delay, at most', readCount)
+    .option('--jitter <millis>', 'maximum additional random delay', readCount)
     .action((from: string, to: string, millis: number, flags: LinkFlags) =>
       invocation.run(async (output) => {
         const { stack, links } = await openLinks(flags);

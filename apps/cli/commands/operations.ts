@@ -73,7 +73,7 @@ export async function readOperations(
   for (const place of flags.disable ?? []) operations.push(at(readPlace(place), { op: 'disable' }));
   for (const text of flags.op ?? []) operations.push(readOperation(text));
   if (operations.length === 0)
-    throw usage('there is nothing to change: add for example --set name=Ada or --increment sold=1');
+    throw usage('there is nothing to change: add an option such as --set name=Ada or --increment sold=1');
   return operations;
 }
 

@@ -36,18 +36,15 @@ export function addQueryCommand(cli: Command, invocation: Invocation): void {
       '--where <field=value...>',
       'a value, or null, for each field of the index; for a set, one element',
     )
-    .option(
-      '--in <field=value...>',
-      'in place of --where for one field: up to 100 values, of which an entity has any',
-    )
+    .option('--in <field=value...>', 'instead of --where for one field: match any of up to 100 values')
     .option('--select <field...>', 'show only these fields')
     .option('--gt <value>', 'the field that orders the index is greater than this')
-    .option('--gte <value>', 'it is at least this')
-    .option('--lt <value>', 'it is less than this')
-    .option('--lte <value>', 'it is at most this')
+    .option('--gte <value>', 'that field is at least this')
+    .option('--lt <value>', 'that field is less than this')
+    .option('--lte <value>', 'that field is at most this')
     .option('--desc', 'in descending order')
     .option('--limit <count>', 'maximum number of entities, up to 1000', readCount, 20)
-    .option('--after <place>', 'the next page: the place that the last page printed, in any region')
+    .option('--after <place>', 'the next page: the position that the last page printed, in any region')
     .option('--count', `also count the entities of all pages, up to ${countedEntitiesMax}`)
     .option(...sessionOption)
     .option('--consistency <level>', 'eventual, session, causal, bounded;max=<n>ms, or quorum')

@@ -39,7 +39,7 @@ export function addRegionCommands(cli: Command, invocation: Invocation): void {
     'suspend the service processes of a region: connections stay open, and nothing responds; needs `dev --servers`',
   );
   addControl(region, invocation, 'start', 'started').description(
-    'start the service processes of a region that was killed, or continue those of a paused one',
+    'start the service processes of a region that was killed, or resume those of a paused region',
   );
   addEndpointOptions(region.command('join').argument('<region>'), { withRegion: false })
     .description(
@@ -113,7 +113,7 @@ function addChange(parent: Command, invocation: Invocation, change: 'add' | 'rem
       invocation.run(async (output) => {
         if (flags.voter !== true && change === 'remove') return removeFromOthers(output, region, flags);
         if (flags.voter !== true)
-          throw usage('add --voter: it says that the membership of strong shards changes');
+          throw usage('add --voter to confirm that the voters of strong shards change');
         const regions = await connectRegions(flags);
         // A region that is removed may not respond: by default another region gets the request.
         const others = regions.filter((one) => change === 'add' || one.region !== region);
@@ -146,11 +146,11 @@ const silentMillis = 3_000;
 async function removeFromOthers(output: Output, name: string, flags: RegionFlags): Promise<number> {
   const all = await connectRegions(flags);
   const others = all.filter(({ region }) => region !== name);
-  if (others.length === 0) throw usage(`the other regions remove ${name}: give their endpoints`);
+  if (others.length === 0) throw usage(`only the other regions can remove ${name}: give their endpoints`);
   // It may be partitioned from the others, and still serve its clients.
   const removed = all.find(({ region }) => region === name);
   if (removed && flags.apply === true && (await removed.isReady(silentMillis)) !== undefined) {
-    output.warn(`${name} runs, so it was not removed: stop all of its processes first`);
+    output.warn(`${name} is still running, so it was not removed: stop all of its processes first`);
     return exitCodes.rejected;
   }
   const remove = async (
@@ -177,11 +177,12 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
       output.hint(
         'state' in one ? `${one.region}: ${describeRemoval(name, one)}` : `${one.region}: ${one.reason}`,
       );
-    if (isRunning) output.say(`${name} runs, so it was not removed: stop all of its processes first`);
+    if (isRunning)
+      output.say(`${name} is still running, so it was not removed: stop all of its processes first`);
     else if (flags.apply !== true) output.say(dryRunNote);
     else if (!isDone)
       output.hint(
-        'The regions wait for each other. Run the command again to see whether they have finished. atoll status shows what is left.',
+        'The regions are waiting for each other. Run the command again to see whether they have finished. atoll status shows what is left.',
       );
     else output.say(`Next, replace ${name}, or take it out of the settings: see the runbook close-region.`);
   });
@@ -195,7 +196,7 @@ interface RemovalFailure {
 }
 
 function describeRemoval(name: string, { state }: RegionRemoval): string {
-  if (state === 'running') return `receives heartbeats of ${name}`;
+  if (state === 'running') return `receives heartbeats from ${name}`;
   if (state === 'not_removed') return `has not removed ${name}`;
   return state === 'removing' ? `has begun to remove ${name}` : `continues without ${name}`;
 }

@@ -21,7 +21,7 @@ export async function findRunningStack(portBase = portBaseDefault): Promise<Runn
     if (!(error instanceof DevStackError) || error.code !== 'not_found') throw error;
     throw new CommandFailed(
       exitCodes.unreachable,
-      `no development stack runs on this machine with port base ${portBase}. ` +
+      `no development stack is running on this machine with port base ${portBase}. ` +
         'Start one with `atoll dev`, or name deployed regions with --endpoint',
       { cause: error },
     );

@@ -147,7 +147,7 @@ function regionRow(answer: RegionStatus): readonly string[] {
     describeState(topology),
     ...(strong === undefined && topology.state === 'serving' ? ['its database does not respond'] : []),
     ...(isolated ? ['cannot reach its Kafka'] : []),
-    ...(isConnecting(topology) ? ['still connects to its Kafka'] : []),
+    ...(isConnecting(topology) ? ['is still connecting to its Kafka'] : []),
     ...(partitionedFrom.length > 0 ? [`partitioned from ${partitionedFrom.join(', ')}`] : []),
     ...(effects.includes('no-majority') ? ['no majority'] : []),
     ...(effects.includes('slow-writes') ? ['slow commits'] : []),
@@ -186,7 +186,7 @@ function notesOf(answer: RegionStatus): readonly string[] {
       : []),
     ...building.map(
       ({ type, name, done, total }) =>
-        `${region} builds the index ${name} of ${type}: ${done} of ${total} entities`,
+        `${region} is building the index ${name} of ${type}: ${done} of ${total} entities`,
     ),
   ];
 }
@@ -299,7 +299,7 @@ function showOperation(operation: UnfinishedOperation, output: Output): void {
   output.hint(`\n${summary}. ${effect}`);
   showList('done in', doneIn);
   showList('not done in', pendingIn);
-  showList('not ended in shards', pendingShards);
+  showList('not done in shards', pendingShards);
   showSteps('to finish it', forward, 'the regions finish it by themselves');
   showSteps('to undo it', back, 'it cannot be undone');
 }

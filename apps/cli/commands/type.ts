@@ -39,7 +39,7 @@ export function addTypeCommands(cli: Command, invocation: Invocation): void {
         .makeOptionMandatory(),
     )
     .option('--abort', 'undo a change that has not finished')
-    .option('--apply', 'make the change; without it, only show the present consistency')
+    .option('--apply', 'make the change; without it, only show the current consistency')
     .option('--max-wait <millis>', 'how long to wait until it has finished', readCount, 20_000)
     .action((name: string, flags: MoveFlags) =>
       invocation.run(async (output) => {

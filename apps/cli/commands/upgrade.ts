@@ -27,7 +27,7 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
           if (pendingIn.length === 0)
             return output.say(`the upgrade is finished: all regions use ${version}`);
           output.say(`not switched to ${version}: ${pendingIn.join(', ')}`);
-          if (applied) return output.say(`these regions follow when they reach ${result.region}`);
+          if (applied) return output.say(`these regions will switch when they reach ${result.region}`);
           output.say('after the switch, a rollback is not possible');
           output.say(dryRunNote);
         });

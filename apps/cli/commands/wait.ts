@@ -28,7 +28,7 @@ export function addWaitCommand(cli: Command, invocation: Invocation): void {
         const links = await retryCall(() => readLinks(chooseRegion(regions, undefined))).catch(
           (error: unknown) => {
             if (!(error instanceof RequestRejected) || error.code !== 'permission_denied') throw error;
-            output.warn('not checked whether further regions exist: that needs the role observe');
+            output.warn('did not check whether other regions exist: that needs the role observe');
             return [];
           },
         );

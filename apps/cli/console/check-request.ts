@@ -23,7 +23,7 @@ export function findForeignOrigin(
   const isForeign =
     (origin !== undefined && origin !== `http://${host}`) ||
     (!isScreen && (site === 'cross-site' || site === 'same-site'));
-  return isForeign ? 'The console answers no requests of other sites.' : undefined;
+  return isForeign ? 'The console rejects requests from other sites.' : undefined;
 }
 
 /**

@@ -220,7 +220,7 @@ class ConsoleRequests {
       throw new ConsoleRejection(
         401,
         'unauthenticated',
-        'Open the address that `atoll console` has printed, with its key.',
+        'Open the address that `atoll console` printed, including its key.',
       );
   }
 
@@ -375,6 +375,10 @@ function readLinksChange(body: unknown): LinksChange {
 function readEntityRef(text: string): EntityRef {
   const cut = text.indexOf('/');
   if (cut < 1)
-    throw new ConsoleRejection(400, 'invalid_request', 'An entity is type/id, for example cart/42.');
+    throw new ConsoleRejection(
+      400,
+      'invalid_request',
+      'An entity must be given as type/id, for example cart/42.',
+    );
   return { type: text.slice(0, cut), id: text.slice(cut + 1) };
 }

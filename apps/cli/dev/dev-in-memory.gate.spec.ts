@@ -135,7 +135,7 @@ describe('`atoll dev` in memory', () => {
   it('ends with an error when the process of the regions dies', async () => {
     process.kill(childrenOf(dev)[0]!.pid, 'SIGKILL');
     expect(await dev.exitCode).toBe(3);
-    expect(dev.printed).toContain('the regions in memory and their data have ended');
+    expect(dev.printed).toMatch(/the regions in memory ended with .+, and their data is lost/s);
   });
 });
 

@@ -123,7 +123,7 @@ describe('a changed schema', () => {
     await dev.saveAndFind(
       fieldsFile,
       fieldsText('size: lastWriterWins()'),
-      /again the one that the regions use/,
+      /matches the running regions again/,
     );
     await set('size', 4);
     expect(await processId()).toBe(before);

@@ -138,7 +138,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       const passed = await onReady(regions, startSeconds).catch((error: unknown) => {
         if (flags.once === true || regions.stopping.aborted) throw error;
         // A breakpoint or a changed schema interrupts the tour. The regions continue.
-        output.warn(`\nThe tour has ended early: ${String(error)}`);
+        output.warn(`\nThe tour ended early: ${String(error)}`);
         return false;
       });
       await release();
@@ -251,7 +251,7 @@ function showAddresses(addresses: Addresses, output: Output): void {
   output.say(`API      ${regions[0]?.httpUrl ?? ''}/docs`);
   output.say(`logs     ${logDirectory}`);
   for (const { name, inspector } of regions) {
-    if (inspector !== undefined) output.say(`debug    ${inspector}  attach a debugger for Node to ${name}`);
+    if (inspector !== undefined) output.say(`debug    ${inspector}  attach a Node debugger to ${name}`);
   }
 }
 

@@ -16,7 +16,7 @@ export async function stopStack(portBase: number, output: Output): Promise<numbe
   const { pid } = stack.descriptor;
   const outcome = await Promise.race([stopOwner(stack), sleep(stopMillisMax, 'late', { ref: false })]);
   if (outcome === 'late') {
-    const message = `process ${pid} still runs after ${stopMillisMax / 1000} s; kill it, which also ends its regions and servers`;
+    const message = `process ${pid} is still running after ${stopMillisMax / 1000} s; kill it, which also ends its regions and servers`;
     throw new CommandFailed(exitCodes.notConverged, message);
   }
   output.answer({ stopped: pid }, () => output.say(`process ${pid} and its servers have stopped`));

@@ -45,7 +45,7 @@ export async function watchSchema(options: WatchOptions): Promise<void> {
     try {
       const found = await loadSchema(path, { files, forDebugger });
       if (found.module !== inUse.module) await replace(inUse, found, files, options);
-      else if (reported !== undefined) output.say('The schema is again the one that the regions use.');
+      else if (reported !== undefined) output.say('The schema matches the running regions again.');
       inUse = found;
       reported = undefined;
     } catch (error) {
@@ -76,7 +76,9 @@ async function replace(
   } catch (error) {
     await regions.restartWith(earlier.module).catch((again: unknown) => {
       const advice = 'Start it with the command `region start`.';
-      throw new Error(`with the earlier schema too, ${messageOf(again)}\n${advice}`, { cause: again });
+      throw new Error(`the restart with the earlier schema also failed: ${messageOf(again)}\n${advice}`, {
+        cause: again,
+      });
     });
     throw error;
   }

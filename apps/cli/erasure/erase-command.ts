@@ -44,9 +44,9 @@ export function addEraseCommand(cli: Command, invocation: Invocation): void {
       .argument('<type>')
       .argument('<id>'),
   )
-    .option('--reason <text>', 'stays in the history; it must have no personal data')
+    .option('--reason <text>', 'stays in the history; it must not contain personal data')
     .option('--apply', 'make the change; without it, only show whether the entity exists')
-    .option('--status', 'only show how far each region is with the erasures of the entity')
+    .option('--status', 'only show the progress of the erasures of the entity in each region')
     .action((type: string, id: string, flags: EraseFlags) =>
       invocation.run(async (output) => {
         const { reason, apply = false, status = false } = flags;
@@ -116,7 +116,7 @@ function describeProgress(erasure: Erasure | undefined): string {
   if (erasure === undefined) return 'not applied';
   const { appliedAt, completedAt, signed } = erasure;
   const events = completedAt === null ? 'the events are still stored' : `events deleted at ${completedAt}`;
-  return `applied at ${appliedAt}; ${events}${signed ? '' : '; the signature fits no present key'}`;
+  return `applied at ${appliedAt}; ${events}${signed ? '' : '; the signature matches no current key'}`;
 }
 
 async function askRegion(client: RegionClient, entity: EntityRef): Promise<RegionErasures> {

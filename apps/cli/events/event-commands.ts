@@ -15,7 +15,7 @@ export function addEventCommands(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
     cli
       .command('publish')
-      .description('send the present state of all entities of a type to its public topic, in one region')
+      .description('send the current state of all entities of a type to its public topic, in one region')
       .argument('<type>'),
   )
     .option('--without-purged', 'accept that the deletes of purged entities are not sent again')
@@ -67,7 +67,7 @@ async function publish(
     output.say(`${region}: ${entities} entities of ${type} were added to the outbox, as actor ${actor}`);
     for (const id of damaged)
       output.say(
-        `${formatEntity({ type, id })} is damaged, and is published by its repair: follow the runbook atoll-regions-differ`,
+        `${formatEntity({ type, id })} is damaged, and will be published when it is repaired: follow the runbook atoll-regions-differ`,
       );
   });
   return damaged.length === 0 ? exitCodes.ok : exitCodes.failedCheck;

@@ -50,7 +50,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[
   const isBeforeStart = !adds && (named.length > 0 || outcome.withoutDatabase.length > 0);
   if (!adds && !isBeforeStart) {
     const deploy = [
-      'Deploy the changed files. A process takes a new certificate by itself; addresses need a restart.',
+      'Deploy the changed files. A process reloads its certificate automatically; addresses need a restart.',
     ];
     return outcome.changed.length > 0 ? [deploy] : [];
   }
@@ -68,7 +68,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[
     ...starting.map((region) => `atoll doctor ${settingsOf(region)}`),
   ];
   const start = [
-    `Start ${starting.join(' and ')}${adds ? ' only now' : ', in any order'}: with the Helm chart, with the image, or each process by`,
+    `Start ${starting.join(' and ')}${adds ? ' only now' : ', in any order'}. Use the Helm chart or the image, or start each process with:`,
     ...starting.map(
       (region) =>
         `ATOLL_ADVERTISE=ITS_HOST:${grpcPort} node node_modules/@atoll/region/dist/bundle/main.js ${settingsOf(region)}`,
@@ -91,7 +91,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome): readonly Step[
     start,
     confirm,
     [
-      'Only if it shall vote about strong types, make it a voter:',
+      'If it should vote on strong writes, make it a voter:',
       ...starting.map((region) => `atoll region add ${region} --voter --apply ${operator}`),
     ],
     keep,

@@ -12,17 +12,19 @@ export function addInitCommand(cli: Command, invocation: Invocation): void {
     )
     .option('--regions <names>', 'the regions of a new deployment, separated by commas', readNames)
     .addOption(
-      new Option('--add <names>', 'more regions of the deployment').argParser(readNames).conflicts('regions'),
+      new Option('--add <names>', 'regions to add to the deployment')
+        .argParser(readNames)
+        .conflicts('regions'),
     )
     .option('--deployment <name>', 'name of a new deployment, such as shop-staging; default: a random one')
     .option('--kafka <region=brokers...>', 'Kafka brokers, such as us=kafka-1:9092,kafka-2:9092')
     .option(
       '--admin-host <region=hosts...>',
-      'where other regions and operators reach a region, also when it is not ready: a load balancer, or the machines of its processes. With other ports than 7410 and 7420: HOST:HTTP_PORT:GRPC_PORT',
+      'where other regions and operators reach a region, even when it is not ready: a load balancer, or the machines of its processes. For ports other than 7410 and 7420: HOST:HTTP_PORT:GRPC_PORT',
     )
     .option(
       '--client-host <region=hosts...>',
-      'further names by which services reach it, for its certificate',
+      'additional host names that services use for a region, for its certificate',
     )
     .option('--renew', 'write new certificates for the same keys, valid for a year')
     .option('--dir <folder>', 'the folder of the files', 'deployment')

@@ -72,7 +72,7 @@ export function readInitRequest(flags: InitFlags): InitRequest {
 export function checkName(kind: 'region' | 'deployment', name: string): void {
   if (/^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$/.test(name)) return;
   throw usage(
-    `the name of a ${kind} must be 1 to 32 of a-z, 0-9 and -, with a letter or digit at both ends, not ${JSON.stringify(name)}`,
+    `the name of a ${kind} must have 1 to 32 characters from a-z, 0-9 and -, with a letter or digit at both ends, not ${JSON.stringify(name)}`,
   );
 }
 

@@ -199,7 +199,7 @@ describe('atoll init', () => {
     const foreign = await (await CertificateAuthority.create()).issue('eu');
     writeFileSync(join(dir, 'eu/secrets/cert.pem'), foreign.cert);
     const [before, earlier] = [keys(), certificateOf('us')];
-    expect((await init('--renew')).err).toMatch(/eu\/secrets\/cert\.pem is not changed, because another CA/);
+    expect((await init('--renew')).err).toMatch(/eu\/secrets\/cert\.pem was not changed, because another CA/);
     expect(certificateOf('us').serialNumber).not.toBe(earlier.serialNumber);
     expect(certificateOf('us').subjectAltName).toBe(earlier.subjectAltName);
     expect([keys(), textOf('eu/secrets/cert.pem')]).toEqual([before, foreign.cert]);
@@ -220,7 +220,7 @@ describe('atoll init', () => {
   it.each([
     ['--regions us,eu', 'us/secrets', /us\/secrets\/cert-key\.pem is missing/],
     ['--regions us,eu', 'us', /us\/secrets\/signing-key\.pem is missing/],
-    ['--regions us,eu', 'operator.yaml', /operator\.yaml is missing, although there are settings of us, eu/],
+    ['--regions us,eu', 'operator.yaml', /operator\.yaml is missing, although there are settings for us, eu/],
     ['--add ap', 'eu', /eu\/settings\.yaml is missing/],
     ['--add ap', 'secrets', /ca-key\.pem is missing/],
     ['--add ap', 'operator.yaml', /there is no .*operator\.yaml: create a deployment/],

@@ -31,7 +31,7 @@ export function regionTemplate(deployment: string, region: string, regions: read
 deployment: ${scalar(deployment)}
 region: ${scalar(region)}
 
-# The file that \`atoll build\` makes of your schema.
+# The file that \`atoll build\` makes from your schema.
 config: atoll.config.js
 
 # Each process also needs ATOLL_ADVERTISE=HOST:${grpcPort}: its own address, for the other processes of this region.

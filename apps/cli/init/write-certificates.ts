@@ -33,11 +33,11 @@ export function readAuthority(folder: DeploymentFolder): Authority {
   if (!folder.has(authorityKey)) throw reject(`${keyPath} is missing; put it back`);
   const key = folder.read(authorityKey);
   const privateKey = curveKeyIn(key);
-  if (privateKey === undefined) throw reject(`${keyPath} is no key of the curve P-256`);
+  if (privateKey === undefined) throw reject(`${keyPath} is not a P-256 key`);
   const cert = certificatesIn(folder.read(authorityCert)).find((one) => one.checkPrivateKey(privateKey));
   if (cert === undefined) throw reject(`${certPath} has no certificate for ${keyPath}`);
   if (cert.validToDate.getTime() < Date.now() + certificateDays * 86_400_000)
-    throw reject(`the CA ends on ${cert.validTo}; replace it, as docs/reference/settings.md says`);
+    throw reject(`the CA expires on ${cert.validTo}; replace it, as docs/reference/settings.md says`);
   return { cert: cert.toString(), key };
 }
 
@@ -72,7 +72,7 @@ export async function writeCertificate(
   if (missingHosts.length === 0 && !renews) return [];
   const authorities = certificatesIn(folder.read(authorityCert));
   if (earlier !== undefined && !authorities.some(({ publicKey }) => earlier.verify(publicKey)))
-    return [`${folder.pathOf(file)} is not changed, because another CA has signed it`];
+    return [`${folder.pathOf(file)} was not changed, because another CA signed it`];
   const cert = await issueCertificate(readAuthority(folder), {
     key: folder.provide(`${region}/secrets/cert-key.pem`, createCertificateKey),
     hosts: [...new Set([...(earlier === undefined ? [] : hostsOf(earlier)), ...missingHosts])],

@@ -123,7 +123,7 @@ function planRun(folder: DeploymentFolder, request: InitRequest): Plan {
   const plan = { deployment, regions, fresh, complete: regions.filter((region) => !fresh.includes(region)) };
   if (earlier === undefined && plan.complete.length > 0)
     throw rejection(
-      `${path} is missing, although there are settings of ${plan.complete.join(', ')}: put it back`,
+      `${path} is missing, although there are settings for ${plan.complete.join(', ')}: put it back`,
     );
   checkEarlierFiles(folder, plan);
   if (plan.complete.length > 0 && (fresh.length > 0 || request.renews)) readAuthority(folder);
@@ -151,7 +151,7 @@ function checkEarlierFiles(folder: DeploymentFolder, { complete, fresh }: Plan):
   );
   if (missing === undefined) return;
   throw rejection(
-    `${folder.pathOf(missing)} is missing, and new keys would not fit the other files: put it back. If a run was interrupted, retry it with the same options`,
+    `${folder.pathOf(missing)} is missing, and new keys would not match the other files: put it back. If a run was interrupted, retry it with the same options`,
   );
 }
 

@@ -27,7 +27,7 @@ export function isUpToDate(path: string, content: JsonObject): boolean {
   const text = decodeTextFile(readFileSync(path));
   // Also a file with the markers of a merge conflict can be replaced.
   if (text.trim() !== '' && !text.includes('"browserFormat"'))
-    throw usage(`${path} exists, and this command has not written it; choose another --out`);
+    throw usage(`${path} exists, and was not written by this command; choose another --out`);
   try {
     return canonicalText(parseJson(text) as Json) === canonicalText(content);
   } catch {

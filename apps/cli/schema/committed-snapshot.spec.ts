@@ -144,7 +144,7 @@ describe('`atoll build`', () => {
       code: lastWriterWins(z.string().regex(/^[a-z]+$/i)),
     };
     const named =
-      'cannot see into all of order.old, order.custom, order.refined, order.transformed, order.lower, ' +
+      'cannot fully inspect order.old, order.custom, order.refined, order.transformed, order.lower, ' +
       'order.link, order.code.';
     declare({ old: lastWriterWins(z3.number()), ...others });
     expect(await build()).toContain(named);
@@ -187,7 +187,7 @@ describe('`atoll build`', () => {
     declare({ a: lastWriterWins(before) });
     await update();
     declare({ a: lastWriterWins(after) });
-    expect(await build()).toMatch(/cannot see into all of order\.a\.|needs --accept: order\.a\b/);
+    expect(await build()).toMatch(/cannot fully inspect order\.a\.|needs --accept: order\.a\b/);
   });
 
   it('stops the removal of the last unchecked rule until it is accepted', async () => {

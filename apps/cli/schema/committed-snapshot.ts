@@ -19,7 +19,7 @@ export const passedVerdict = 'Schema check: no harmful change found.';
 export function warnOfUnchecked(unchecked: readonly string[], output: Output): void {
   if (unchecked.length === 0) return;
   output.warn(
-    `warning: the schema check cannot see into all of ${unchecked.join(', ')}. Their value schemas have refinements, transforms, fallbacks or options that JSON Schema omits (such as a URL's protocol or a pattern's flags), or give no JSON Schema (as with zod/v3). Review their changes yourself.`,
+    `warning: the schema check cannot fully inspect ${unchecked.join(', ')}. Their value schemas have refinements, transforms, fallbacks or options that JSON Schema omits (such as a URL's protocol or a pattern's flags), or give no JSON Schema (as with zod/v3). Review their changes yourself.`,
   );
 }
 

@@ -185,7 +185,7 @@ describe('a change that needs --accept', () => {
     ],
     [
       'cart changes historyDays from none to 7',
-      /deleted for good.*right after the deploy.*Back up/,
+      /deleted permanently.*right after the deploy.*Back up/,
       cart(),
       cart({ historyDays: 7 }),
     ],

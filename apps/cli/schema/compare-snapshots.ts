@@ -126,7 +126,7 @@ function compareType(was: TypeSnapshot, is: TypeSnapshot, report: Report): TypeS
   if ((is.historyDays ?? Infinity) < (was.historyDays ?? Infinity))
     report.needsAccept(
       changed('historyDays'),
-      `Older events${is.expires ? ' and entities' : ''} are deleted for good, beginning right after the deploy`,
+      `Older events${is.expires ? ' and entities' : ''} are deleted permanently, beginning right after the deploy`,
       'Back up the history that you need first',
     );
   if (show(was.publish) !== show(is.publish))
@@ -171,7 +171,7 @@ function compareForReaders(was: TypeSnapshot, is: TypeSnapshot, report: Report):
     else if (show(old) !== show(now))
       at.needsAccept(
         ` changes from ${show(old)} to ${show(now)}`,
-        'Queries that use it fail, or return other entities',
+        'Queries that use it fail, or return different entities',
         'Declare an index with a new name',
       );
   }
@@ -182,13 +182,13 @@ function compareQueriedField(name: string, was: FieldSnapshot, is: FieldSnapshot
   if (old !== now && is.policy === 'lastWriterWins()' && hasColumn(name))
     report.needsAccept(
       ` changes its SQL column from ${old} to ${now}`,
-      'Queries of the view can fail, or find other rows without an error',
+      'Queries of the view can fail, or return different rows without an error',
       'Adapt these queries first, or declare a new field',
     );
   if (was.time !== is.time)
     report.needsAccept(
       is.time ? ' is now a time' : ' is no longer a time',
-      'Indexes and filters compare times as instants and other strings as text, so queries can return other entities',
+      'Indexes and filters compare times as instants and other strings as text, so queries can return different entities',
       'Check these queries first, or declare a new field',
     );
   if (was.references !== undefined && was.references !== is.references)
@@ -362,8 +362,8 @@ const harmToWrites: Record<NonNullable<ValueDifference['ofWrites']>, readonly [s
   ],
   default: ['Writes that omit it are rejected', 'Deploy clients that send it first'],
   strict: [
-    'The earlier release rejects every value with it, also one that a client sends back',
-    'Deploy z.object in place of z.strictObject first',
+    'The earlier release rejects every value with it, even one that a client sends back',
+    'Deploy z.object instead of z.strictObject first',
   ],
   union: [
     'The check cannot judge this change: another alternative can now drop properties of a value, change it or reject it',

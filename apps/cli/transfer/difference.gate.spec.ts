@@ -98,7 +98,7 @@ describe('the difference', () => {
     [policies.addWinsSet(), [], '{a,b}', 'expected a JSON array, got "{a,b}"'],
     [stock, { value: 1 }, 11, 'expected a number from 0 to 10, got 11'],
     [stock, { value: 1 }, { value: 1, reserved: 2 }, 'reserved units cannot be written'],
-    [status, 'of a later release', 'paid', 'does not declare its present status'],
+    [status, 'of a later release', 'paid', 'does not declare its current status'],
     [status, 'open', 'of a later release', 'expected one of open'],
   ])('leaves a field that cannot get its value (%#)', (policy, from, to, reason) => {
     expect(between(policy, from, to)).toEqual({

@@ -100,7 +100,7 @@ function stepsOfField(
   const { statuses } = field.policy as { readonly statuses?: readonly Json[] };
   if (from !== null && statuses?.includes(from) === false)
     throw new UnreachableValue(
-      `the release of this region does not declare its present status ${excerpt(from)}`,
+      `the release of this region does not declare its current status ${excerpt(from)}`,
     );
   if (type.consistency === 'strong' && steps.some(({ round }) => round > 0))
     throw new UnreachableValue('a strong type cannot get siblings');

@@ -99,7 +99,7 @@ async function importBatch(
   for (const line of batch) {
     if (line.kind === 'entity') continue;
     const isCopy = line.kind === 'repeat' && rejectedIds.has(line.id);
-    const reason = line.reason ?? (isCopy ? 'the line is a copy of a rejected one' : undefined);
+    const reason = line.reason ?? (isCopy ? 'the line is a duplicate of a rejected line' : undefined);
     if (reason === undefined) counts.unchanged += 1;
     else rejected.push({ ...line, reason, isRepeat: line.kind === 'repeat' });
   }
@@ -121,7 +121,7 @@ function targetOf({ id, value }: EntityLine, { region, updates, creates }: Impor
       if (updates || present.value === null || (await isWrittenOnlyBy(note, present, region)))
         return undefined;
       const fields = [...new Set(changes.flat().map(({ field }) => field))].join(', ');
-      return `${excerpt(id)} exists with other values (${fields}); add --update to change it`;
+      return `${excerpt(id)} exists with different values (${fields}); add --update to change it`;
     },
   };
 }

@@ -68,7 +68,7 @@ export class Mirror {
   findObjection(rejectedLines: number): string | undefined {
     const { expectedRows = this.rows } = this.options;
     if (rejectedLines > 0) return 'a line was rejected; correct it, and import the whole input again';
-    if (this.isInputEmpty) return 'the input is empty; for a table without rows, give a header of CSV';
+    if (this.isInputEmpty) return 'the input is empty; for a table without rows, give a CSV header';
     if (this.rows === expectedRows) return undefined;
     return `--expect-rows is ${expectedRows}, but the input has ${this.rows}; check the program that wrote it`;
   }

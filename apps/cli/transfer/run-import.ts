@@ -207,6 +207,6 @@ async function openRejected(path: string, inputDescriptor: number): Promise<File
   const input = fstatSync(inputDescriptor, { bigint: true });
   const existing = await stat(path, { bigint: true }).catch(() => undefined);
   if (input.isFile() && existing?.dev === input.dev && existing.ino === input.ino)
-    throw usage('--rejected must name another file than the input');
+    throw usage('--rejected must not be the input file');
   return openFile(path, 'w');
 }

@@ -129,7 +129,7 @@ export async function runClear(
   const path = fields.find((name) => !isDeclarableName(name));
   if (path !== undefined)
     throw usage(
-      `${excerpt(path)} is not the name of a field; give only the name, also to clear a property of its value`,
+      `${excerpt(path)} is not the name of a field; give only the name, even to clear a property of its value`,
     );
   const applies = flags.apply === true;
   const regions = await connectRegions(flags);

@@ -19,7 +19,7 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .argument('<type>')
     .argument('[file]')
     .option('--csv', 'the input is CSV with a header, and with commas, semicolons or tabs')
-    .option('--update', 'change entities that exist with other values, instead of rejecting their lines')
+    .option('--update', 'change entities that exist with different values, instead of rejecting their lines')
     .option('--existing', 'create no entities: skip the lines of those that are deleted or do not exist')
     .option(
       '--mirror',
@@ -50,7 +50,7 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
       ]),
     )
     .addOption(
-      new Option('--backslash <meaning>', 'the meaning of a backslash between tabs').choices([
+      new Option('--backslash <meaning>', 'the meaning of a backslash in tab-separated input').choices([
         'literal',
         'escape',
       ]),

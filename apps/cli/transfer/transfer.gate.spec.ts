@@ -230,7 +230,10 @@ describe('atoll import', () => {
         'field "extra": a number has more digits',
       ],
       ['{"id":"b2","votes":1,"title":"\\u0000"}', 'field "title": The string contains U+0000'],
-      [`{"id":"b","extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}`, 'JSON may nest 64 levels'],
+      [
+        `{"id":"b","extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}`,
+        'JSON must not nest more than 64 levels',
+      ],
       [`{"id":"b3","extra":"${'x'.repeat(9_000_000)}"}`, 'a value has more than'],
       ['{"id":"b9","title":"\xe4"}', 'the text is not UTF-8'],
     ];
@@ -245,7 +248,7 @@ describe('atoll import', () => {
   });
 
   it.each([
-    ['CSV', '\nvotes,"id"\r\n1,wrong\r\n', 'line 2 is a header of CSV; add --csv'],
+    ['CSV', '\nvotes,"id"\r\n1,wrong\r\n', 'line 2 is a CSV header; add --csv'],
     ['an array', '[\n{"id":"first"},\n{"id":"wrong"}\n]\n', 'line 1 begins a JSON array'],
     ['UTF-16', Buffer.from('\ufeff{"id":"wrong"}\r\n', 'utf16le'), 'the input is UTF-16'],
   ])('ends at the first line of %s, and writes nothing', async (_, input, message) => {
@@ -291,7 +294,7 @@ describe('atoll import', () => {
     await importInto('card', [{ id: 'u', title: 'Old', votes: 5, tags: ['a', 'b'], state: 'closed' }]);
     const lines = [{ id: 'u', votes: 3, tags: ['b', 'c'] }];
     expect((await importInto('card', lines)).bad).toEqual([
-      'line 1: "u" exists with other values (votes, tags); add --update to change it',
+      'line 1: "u" exists with different values (votes, tags); add --update to change it',
     ]);
     expect(await importInto('card', lines, '--update')).toMatchObject({ code: 0, out: summary(0, 1, 0, 0) });
     expect((await importInto('card', [{ id: 'u', votes: 9, state: 'open' }], '--update')).bad).toEqual([
@@ -456,7 +459,7 @@ describe('atoll import', () => {
     [['card', join(directory, 'missing')], 'cannot read'],
     [['card', directory], 'it is a directory'],
     [['card', inputPath, '--rejected', join(inputPath, 'x')], 'cannot write'],
-    [['card', inputPath, '--rejected', inputPath], '--rejected must name another file'],
+    [['card', inputPath, '--rejected', inputPath], '--rejected must not be the input file'],
   ])('rejects wrong arguments, and keeps the input (%#)', async (args, message) => {
     writeFileSync(inputPath, '{"id":"kept"}');
     expect(await atoll(['import', ...args])).toMatchObject({

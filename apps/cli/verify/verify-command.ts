@@ -151,7 +151,7 @@ async function repairIn(
   { from, apply }: VerifyFlags,
 ): Promise<Pick<RepairOutcome, 'state' | 'reason'>> {
   const region = regions.find((one) => one.region === finding.region);
-  if (!region) return { state: 'rejected', reason: `the command has no endpoint of ${finding.region}` };
+  if (!region) return { state: 'rejected', reason: `the command has no endpoint for ${finding.region}` };
   if (from === finding.region && isDisputedReplay(finding)) return { state: 'sound', reason: null };
   try {
     return await repair(region, finding, {

@@ -240,11 +240,9 @@ async function prepareRestore(
   const conflict = shown ? listed : await readOpen(region, listed);
   const side = conflict?.sides.find((one) => one.dot === dot);
   if (conflict === undefined || side === undefined || keyOf(conflict) !== keyOf(listed))
-    throw new AtollError(
-      'precondition_failed',
-      'It has changed meanwhile. Open the entity to see its value.',
-      { retryable: false },
-    );
+    throw new AtollError('precondition_failed', 'It has since changed. Open the entity to see its value.', {
+      retryable: false,
+    });
   const present = shown ?? (await readEntity(region, { type: type.name, id: listed.entityId }));
   // The sides of an open conflict in a field are what the user saw, whatever other fields do.
   const version = (conflict.field !== '*' && conflict.version) || present.version;

@@ -78,11 +78,11 @@ function Missing({ counts, source }: { readonly counts: ConflictCounts; readonly
       ))}
       {differing.length > 0 && (
         <p>
-          These are the conflicts that {source} knows. Changes are on their way, so {formatList(differing)}{' '}
-          {differing.length === 1 ? 'knows' : 'know'} others.{' '}
+          These are the conflicts in {source}. Changes are in transit, so {formatList(differing)}{' '}
+          {differing.length === 1 ? 'lists' : 'list'} others.{' '}
           {differing.map((region) => (
             <button key={region} type="button" class="as-link" onClick={() => (counts.chosen.value = region)}>
-              Show those of {region}
+              Show those in {region}
             </button>
           ))}
         </p>
@@ -138,7 +138,7 @@ function ForUsers({ types, regions, counts, canWrite, hasPlay, source }: SourceP
           )}
           {chosen === undefined && (
             <>
-              <h2>Nothing waits for a user</h2>
+              <h2>Nothing to decide</h2>
               <p class="lead">
                 Conflicts appear here if two regions change a field that keeps all values, or if one deletes
                 what another edits.
@@ -226,7 +226,7 @@ function Listed({ types, regions, counts, canWrite, source, part: type, field }:
   const conflicts = list.conflicts.value;
   if (conflicts === undefined) return <Waiting problem={list.problem.value} />;
   const lead = isPast
-    ? 'A later write or a decision has followed them. Open an entity to see its present value, and to restore a lost write.'
+    ? 'A later write or a decision has ended them. Open an entity to see its current value, and to restore a lost write.'
     : 'One write had not seen the other. Restoring a lost write is an ordinary change, and ends its conflict in every region.';
   const without = isPast
     ? 'No past conflicts. A conflict appears here after a later write or a decision has ended it.'

@@ -104,7 +104,7 @@ export class DecisionView {
       if (!(error instanceof AtollError)) throw error;
       const hasChanged = restoration.kind === 'outdated' || error.code === 'precondition_failed';
       this.problem.value = hasChanged
-        ? 'Nothing was written, because the entity has changed meanwhile.'
+        ? 'Nothing was written, because the entity has since changed.'
         : formatWriteError(error);
       if (hasChanged) await this.read();
     } finally {

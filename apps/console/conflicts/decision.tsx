@@ -45,7 +45,7 @@ export function Decision(props: DecisionProps) {
     return (
       <>
         <h2>This conflict is no longer open</h2>
-        <p class="lead">{entityLink} shows the present value and the past conflicts.</p>
+        <p class="lead">{entityLink} shows the current value and the past conflicts.</p>
         {problem}
       </>
     );
@@ -111,7 +111,7 @@ export function Decision(props: DecisionProps) {
       <p class="note">
         {canWrite
           ? 'A decision is an ordinary change, and closes the conflict in every region. '
-          : 'To decide, start the console with a token of the role write (ATOLL_TOKEN). '}
+          : 'To decide, start the console with a token with the role write (ATOLL_TOKEN). '}
         All values stay in the history of {entityLink}.
       </p>
     </>

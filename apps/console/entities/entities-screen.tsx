@@ -60,7 +60,7 @@ export function EntitiesScreen({ types, regions, type, id, canWrite }: EntitiesS
           type="search"
           aria-label="Id"
           aria-keyshortcuts="/"
-          placeholder="id, or its beginning"
+          placeholder="id or id prefix"
           defaultValue={id}
         />
         <button type="submit">Show</button>

@@ -76,7 +76,7 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
             ) : (
               isAbsent && (
                 <p class="lead deleted">
-                  It does not exist.{view.hasOlder.value && ' A delete can be among the older changes.'}
+                  It does not exist.{view.hasOlder.value && ' A delete may be among the older changes.'}
                 </p>
               )
             )}

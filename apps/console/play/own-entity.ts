@@ -111,7 +111,7 @@ export function ownEntity(
           return `All regions have the same ${type}. Cut the links, and change it in each region.`;
         case 'apart':
           return differ
-            ? `Each region goes on with its own ${type}. Connect the regions to see what becomes of them.`
+            ? `Each region continues with its own ${type}. Connect the regions to see how they merge.`
             : 'The regions cannot reach each other. Change it in one of them.';
         case 'travelling':
           return travelling;

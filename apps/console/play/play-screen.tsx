@@ -192,7 +192,7 @@ function Story({ situation, next, regions }: StoryProps) {
             {isInUse
               ? `${inUse} It takes a minute or two. Then you can play here.`
               : silent.length > 0
-                ? `No answer from: ${silent.join(', ')}. Play goes on when all regions answer.`
+                ? `No answer from: ${silent.join(', ')}. Play continues when all regions answer.`
                 : sentence}
           </p>
           {session.problem.value !== undefined && <p role="alert">{session.problem.value}</p>}

@@ -257,7 +257,7 @@ export class PlaySession {
     const entity = this.entities.find((one) => one.type === type);
     if (entity === undefined) throw new Error(`the situation ${this.situation.path} has no type ${type}`);
     const waiting = setTimeout(
-      () => this.setOutcome(region, { text: 'Asks the other regions', isPending: true, code: undefined }),
+      () => this.setOutcome(region, { text: 'Asking other regions', isPending: true, code: undefined }),
       noticeableMillis,
     );
     try {

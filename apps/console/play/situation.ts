@@ -33,7 +33,7 @@ export const travelling = 'The regions are connected, and send each other the ch
 
 /** The sentence in the phase `apart`, if the visitor has cut other links than the story needs. */
 export const partlyCut =
-  'Some links are cut, and others are not. Connect the regions to see what becomes of their changes.';
+  'Some links are cut, and others are not. Connect the regions to see how their changes merge.';
 
 /** One value of the entity, as a client of one region shows it. */
 export interface Row {

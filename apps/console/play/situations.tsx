@@ -88,10 +88,10 @@ const cart: Situation = {
         return differ ? (
           <>
             The regions cannot reach each other, and all still accept changes.{' '}
-            <strong>Now there are different carts.</strong> Connect the regions to see what becomes of them.
+            <strong>Now there are different carts.</strong> Connect the regions to see how they merge.
           </>
         ) : (
-          'The regions cannot reach each other. The customer goes on shopping on each device.'
+          'The regions cannot reach each other. The customer keeps shopping on each device.'
         );
       case 'travelling':
         return travelling;
@@ -345,8 +345,8 @@ const viewing: Situation = {
       case 'ready':
         return (
           <>
-            Every device knows where you stopped. <strong>What if you go on with the phone,</strong> and it
-            has not heard from the television?
+            Every device knows where you stopped. <strong>What if you continue on the phone,</strong> before
+            it gets the position from the television?
           </>
         );
       case 'apart':
@@ -360,7 +360,7 @@ const viewing: Situation = {
             You can watch anyway. Connect the regions to see which position stays.
           </>
         ) : (
-          'The regions cannot reach each other. You go on watching.'
+          'The regions cannot reach each other. You keep watching.'
         );
       case 'travelling':
         return 'The regions are connected, and send each other the positions.';
@@ -441,14 +441,15 @@ const payment: Situation = {
         if (connected.length === 0)
           return (
             <>
-              <strong>No region reaches a majority, so each one rejects</strong> instead of risking a second
-              capture.
+              <strong>No region reaches a majority, so each rejects the change</strong> instead of risking a
+              second capture.
             </>
           );
         return (
           <>
-            {connected[0]} and {connected[1]} are a majority, and go on.{' '}
-            <strong>{alone[0]} is alone, and rejects</strong> instead of capturing the payment a second time.
+            {connected[0]} and {connected[1]} are a majority, and continue.{' '}
+            <strong>{alone[0]} is alone, and rejects the change</strong> instead of capturing the payment a
+            second time.
           </>
         );
       case 'travelling':
@@ -511,7 +512,7 @@ const threeRules: Situation = {
       case 'ready':
         return (
           <>
-            Three fields, <strong>each with another rule for concurrent changes.</strong> What do they make of
+            Three fields, <strong>each with its own rule for concurrent changes.</strong> How do they merge
             the same two writes?
           </>
         );
@@ -523,7 +524,7 @@ const threeRules: Situation = {
                 Ada wrote Oslo in {us}, and Ben wrote Lima in {eu}, to all three fields.{' '}
               </>
             )}
-            <strong>Connect the regions to see what each rule makes of it.</strong>
+            <strong>Connect the regions to see what each rule does.</strong>
           </>
         ) : (
           'The regions cannot reach each other.'

@@ -77,7 +77,7 @@ export function MoveLeaders({ regions }: { readonly regions: readonly string[] }
             </button>
           )}
         </form>
-        <p role="status">{isWorking.value ? 'Asks the regions…' : message.value}</p>
+        <p role="status">{isWorking.value ? 'Asking the regions…' : message.value}</p>
       </dialog>
     </>
   );

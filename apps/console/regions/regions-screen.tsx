@@ -129,7 +129,7 @@ function LastRun({ view }: { readonly view: RegionsView }) {
   if (last === undefined)
     return (
       <p>
-        No verification has ended yet. Run <code>{hint('atoll verify')}</code> to compare the regions.
+        No verification has finished yet. Run <code>{hint('atoll verify')}</code> to compare the regions.
       </p>
     );
   const { region, endedAt, deep, complete, entities, findings } = last;
@@ -232,7 +232,7 @@ function LinkCell({ link, behind, lag, place }: LinkCellProps) {
   return (
     <td class={isSlow(lag) ? 'late' : ''}>
       {lag !== undefined && <Delays lag={lag} place={place} />}
-      <span class={events ? 'late' : ''}>{events ? `${events} on the way` : 'Nothing waits'}</span>
+      <span class={events ? 'late' : ''}>{events ? `${events} on the way` : 'No backlog'}</span>
     </td>
   );
 }
@@ -281,7 +281,7 @@ const allColumns = [
   strongColumn,
   'Processes',
   'Clock',
-  'Events that wait',
+  'Waiting events',
   'In quarantine',
   'Version',
 ];
@@ -367,7 +367,7 @@ function Versions({ topologies }: { readonly topologies: readonly Topology[] }) 
   return (
     <>
       <h2>The processes run different versions</h2>
-      <Scrolling name="Versions of the processes">
+      <Scrolling name="Process versions">
         <table>
           <thead>
             <tr>

@@ -125,8 +125,8 @@ it('reports a conflict whose sides are ordered, or are not changes of its place'
     check(story, conflict('it', 'us1', 'eu1'), conflict('it', 'us1', 'ap7'), conflict('other', 'us1', 'eu1')),
   ).toEqual([
     'the conflict at it has no concurrent sides',
-    'the conflict at it names an event that did not change it',
-    'the conflict at other names an event that did not change it',
+    'the conflict at it refers to an event that did not change it',
+    'the conflict at other refers to an event that did not change it',
   ]);
 });
 

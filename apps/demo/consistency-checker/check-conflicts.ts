@@ -59,7 +59,8 @@ export function checkConflicts(
   for (const conflict of conflicts) {
     const sides = stepsAt(sidesOf(conflict), placeOf(conflict));
     const name = `the conflict at ${[conflict.field, ...conflict.path].join('/')}`;
-    if (sides.length < conflict.sides.length) problems.push(`${name} names an event that did not change it`);
+    if (sides.length < conflict.sides.length)
+      problems.push(`${name} refers to an event that did not change it`);
     else if (!canConflict(sides)) problems.push(`${name} has no concurrent sides`);
   }
 

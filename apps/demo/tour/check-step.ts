@@ -137,7 +137,7 @@ function failuresOf(
     [conflicts.sameInAllRegions, 'the regions list different conflicts'],
     [
       conflicts.problems.length === 0,
-      `the conflicts do not fit the events, first in ${conflicts.problems[0]}`,
+      `the conflicts do not match the events, first in ${conflicts.problems[0]}`,
     ],
     [
       conflicts.coupons === partition.coupons,

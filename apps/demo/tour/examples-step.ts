@@ -20,7 +20,7 @@ export async function runExamplesStep(step: ExamplesStep): Promise<readonly Exam
     '   Each example writes to one entity while all links are cut. Its table shows what each region reads',
   );
   output.say(
-    '   during the partition, when the links are healed, and in some examples after a further write.',
+    '   during the partition, when the links are healed, and in some examples after one more write.',
   );
   const results = await runExamples(
     {

@@ -34,7 +34,7 @@ async function readBytes(path: string): Promise<Buffer> {
   try {
     const { size } = await stat(path);
     if (size > inputBytesMax)
-      throw new InputError(`${path}: has ${size} bytes, at most ${inputBytesMax} are allowed`);
+      throw new InputError(`${path}: has ${size} bytes, but the limit is ${inputBytesMax}`);
     return await readFile(path);
   } catch (error) {
     if (error instanceof InputError) throw error;

@@ -38,9 +38,7 @@ export function parseRetail(text: string, name: string): readonly RetailLine[] {
   const lines: RetailLine[] = [];
   for (const { cells, line } of rows) {
     if (cells.length !== head.cells.length) {
-      throw new InputError(
-        `${name}:${line}: ${cells.length} cells, but the first line names ${head.cells.length}`,
-      );
+      throw new InputError(`${name}:${line}: ${cells.length} cells, but the header has ${head.cells.length}`);
     }
     const [invoice = '', stockCode = '', quantity = '', customer = ''] = places.map((place) => cells[place]);
     lines.push(readLine({ invoice, stockCode, quantity, customer }, `${name}:${line}`));

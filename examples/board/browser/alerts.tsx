@@ -25,7 +25,7 @@ export function Rejections({ rejections }: { rejections: readonly ChangeRejectio
   return [...Map.groupBy(rejections, ({ entity }) => `${entity.type} ${entity.id}`)].map(([key, group]) => (
     <Alert
       key={key}
-      title={group.some(({ isUndecided }) => isUndecided) ? 'Perhaps not saved.' : undefined}
+      title={group.some(({ isUndecided }) => isUndecided) ? 'Possibly not saved.' : undefined}
       reason={[...new Set(group.map(({ reason }) => reason))].join(' ')}
       lost={describeLost(group)}
       dismiss={() => group.forEach(({ dismiss }) => dismiss())}

@@ -51,7 +51,7 @@ export default function App() {
           {unsaved > 0 && ` · ${unsaved} not saved`}
         </output>
         <Avatar id={me.id} /> {me.name}
-        <button onClick={() => void signOut().catch(() => setProblem('Signing out has failed. Try again.'))}>
+        <button onClick={() => void signOut().catch(() => setProblem('Sign-out failed. Try again.'))}>
           Sign out
         </button>
       </header>

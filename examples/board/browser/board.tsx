@@ -79,10 +79,10 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
 
 function DeletedCards({ cards, send }: { cards: readonly Row<Card>[]; send: Send }) {
   const erase = ({ id, value }: Row<Card>) =>
-    confirm(`Erase “${value.title}” and its history for ever?`) && void send(id, 'erase');
+    confirm(`Erase “${value.title}” and its history permanently?`) && void send(id, 'erase');
   return (
     <section className="deleted" aria-label="Deleted cards">
-      <h2>{cards.length === 0 ? 'No card is deleted' : 'Deleted cards do not count against the quota'}</h2>
+      <h2>{cards.length === 0 ? 'No deleted cards' : 'Deleted cards do not count against the quota'}</h2>
       <ul>
         {cards.map((card) => (
           <li key={card.id}>

@@ -172,13 +172,13 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
       .map((one) => deploymentProblemOf([region], one)),
     ...(isolated ? [stateOf([region], `${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
     ...(isConnecting(topology)
-      ? [stateOf([region], `${region} still connects to its Kafka`, 'atoll-isolated')]
+      ? [stateOf([region], `${region} is still connecting to its Kafka`, 'atoll-isolated')]
       : []),
     ...forks.map(({ detail }) => stateOf([], 'the regions have forked', 'atoll-fork', detail)),
     ...stoppedStreams.map(({ dot, reason, advice }) =>
       stateOf(
         reason === 'fork' ? [] : [region],
-        `${region} stores nothing more from ${dot} on`,
+        `${region} has stopped storing events at ${dot}`,
         reason === 'fork' ? 'atoll-fork' : 'atoll-stream-blocked',
         advice,
       ),

@@ -69,7 +69,7 @@ function additions(all: readonly Topology[]): readonly UnfinishedOperation[] {
       operation: 'add-region',
       subject,
       summary: `Only some regions have ${subject} in their settings`,
-      effect: `Nothing becomes stable in them, and the others reject the calls of ${subject}.`,
+      effect: `Nothing becomes stable in them, and the others reject calls from ${subject}.`,
       harmful: true,
       doneIn,
       pendingIn,

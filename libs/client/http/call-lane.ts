@@ -167,7 +167,7 @@ export class CallLane {
     const [oldest] = this.queued;
     const { queueMillis } = this.context.options;
     if (oldest && this.waitTime.millis - oldest.waitedMillis > queueMillis && this.responds)
-      throw this.overloaded(`they wait for more than ${queueMillis} ms`);
+      throw this.overloaded(`they have waited more than ${queueMillis} ms`);
   }
 
   /** @throws RequestRejected `overloaded`; NoResponse */
@@ -385,7 +385,7 @@ export class CallLane {
       this.sharesFromMillis = this.context.clock.monotonicMillis() + sharingPauseMillis;
     if (isAboutCalls) for (const entry of entries) this.receive(entry, response);
     else if (response.headers['content-type']?.startsWith(linesMediaType))
-      for (const entry of entries) this.fail(entry, this.noResponse('the response has ended early', true));
+      for (const entry of entries) this.fail(entry, this.noResponse('the response ended early', true));
     else {
       // The region or a proxy does not know the route, or rejects something in one of the calls.
       const again = [...entries];

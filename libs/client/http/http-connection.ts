@@ -323,7 +323,7 @@ const causes: readonly (readonly [code: RegExp, cause: string])[] = [
   [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, 'its certificate is not valid at this time'],
   [
     /SELF_SIGNED|^UNABLE_TO_/,
-    'its certificate is not trusted; name the file of its authority in NODE_EXTRA_CA_CERTS',
+    'its certificate is not trusted; set NODE_EXTRA_CA_CERTS to the file of its CA',
   ],
   [/^(EPROTO|ERR_SSL_WRONG_VERSION_NUMBER)$/, 'TLS failed; if the region has no TLS, use http://'],
 ];

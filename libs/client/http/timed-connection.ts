@@ -167,7 +167,7 @@ export function connectTimed(
     };
     const hasLines = onLine !== undefined && headers['content-type']?.startsWith(linesMediaType) === true;
     const limitMillis = limitMillisOf(call);
-    const stopped = () => response.destroy(silent(call, `the response has stopped for ${limitMillis} ms`));
+    const stopped = () => response.destroy(silent(call, `the response stalled for ${limitMillis} ms`));
     // Most responses arrive together with their headers.
     const watch = () => (response.complete ? undefined : startTimeLimit(clock, limitMillis, stopped));
     let cancel = watch();

@@ -90,7 +90,7 @@ async function ask({ clock, closed }: Caller, source: TokenFunction): Promise<st
     // A file usually ends with a line break.
     return (await Promise.race([source(), late])).trim();
   } catch (cause) {
-    throw new NoResponse(`the function for the access token has failed: ${messageOf(cause)}`, false, {
+    throw new NoResponse(`the access token function failed: ${messageOf(cause)}`, false, {
       cause,
     });
   } finally {

@@ -248,7 +248,7 @@ export function keepPresent(type: EntityTypeDescription, { value }: Present): Re
     return touch ? [touch] : [];
   });
   if (operations.length > 0) return { kind: 'update', operations: operations.slice(0, 1), left: [] };
-  return { kind: 'impossible', reason: 'no operation leaves the entity as it is; make any change instead' };
+  return { kind: 'impossible', reason: 'every operation would change the entity; make any change instead' };
 }
 
 /** @returns `undefined` if only the edit can come back */

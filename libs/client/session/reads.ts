@@ -230,7 +230,7 @@ export async function waitForSession(
   { session, consistency, maxWaitMillis, signal }: CallOptions,
 ): Promise<void> {
   if (consistency !== undefined && consistency !== 'eventual' && consistency !== 'session') {
-    const detail = `histories and conflicts have the levels 'eventual' and 'session', got ${JSON.stringify(consistency)}`;
+    const detail = `histories and conflicts support only the levels 'eventual' and 'session', got ${JSON.stringify(consistency)}`;
     throw new AtollError('level_not_available', detail, { retryable: false });
   }
   if (session === undefined || consistency === 'eventual') return;

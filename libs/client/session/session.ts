@@ -241,7 +241,7 @@ const contextKey = Symbol.for('atoll.session-context');
 /** Returns the internal state of a session. */
 export function sessionContextOf(session: object): SessionContext {
   const { [contextKey]: context } = session as { readonly [contextKey]?: SessionContext };
-  if (context === undefined) throw new TypeError('expected a session of Atoll; await it if it is a promise');
+  if (context === undefined) throw new TypeError('expected an Atoll session; await it if it is a promise');
   return context;
 }
 

@@ -126,7 +126,7 @@ describe('unique values', { timeout: 60_000 }, () => {
     await expect(users.update('u:new', { email: 'a' })).rejects.toThrow('does not exist');
     await users.delete('u:new');
     await users.create('u:new', { email: 'a' });
-    await expect(users.create('u:new', { email: 'b' })).rejects.toThrow('exists already');
+    await expect(users.create('u:new', { email: 'b' })).rejects.toThrow('already exists');
     await expect(users.create('new', { email: 'b' })).rejects.toThrow('must begin with "u:"');
     expect(() =>
       near()
@@ -315,12 +315,12 @@ describe('session.unique', { timeout: 60_000 }, () => {
           .delete('a:1')
           .then(() => other.create('a:2', { email: 'a' })),
     ])
-      await expect(call()).rejects.toMatchObject(misconfigured('have another secret'));
+      await expect(call()).rejects.toMatchObject(misconfigured('use a different secret'));
     await usersOf('b:', otherSecret).create('b:1', { email: 'a' });
   });
 
   it.each([
-    ['c:', otherSecret, misconfigured('have another secret')],
+    ['c:', otherSecret, misconfigured('use a different secret')],
     ['d:', unique.secret, { code: 'value_taken' }],
   ])('lets one of two concurrent first writes of %s through', async (prefix, secret, error) => {
     const atoll = near();
@@ -349,7 +349,7 @@ describe('session.unique', { timeout: 60_000 }, () => {
     expect(await usersOf('e:').find('email', 'b', strong)).toBeNull();
     expect(await takenBy(usersOf('e:').create('e:2', { email: 'a' }))).toEqual(['email']);
     await usersOf('e:').create('e:2', { email: 'b' });
-    await expect(other.delete('e:1')).rejects.toMatchObject(misconfigured('have another secret'));
+    await expect(other.delete('e:1')).rejects.toMatchObject(misconfigured('use a different secret'));
   });
 
   it('accepts a new secret after the claims and their record were deleted', async () => {

@@ -116,7 +116,7 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
       if (stopping.signal.aborted) return;
       const cause = failure() ?? 'a signal';
       failed.resolve(
-        new DevStackError('not_found', `the regions in memory and their data have ended with ${cause}`),
+        new DevStackError('not_found', `the regions in memory ended with ${cause}, and their data is lost`),
       );
     });
     return {

@@ -310,7 +310,7 @@ function controlsOf(services: readonly Service[], killedRegions: Set<string>): O
     },
     async pause(region) {
       const running = processesOf(region).flatMap((one) => one.running() ?? []);
-      if (running.length === 0) throw new DevStackError('not_found', `region ${region} does not run`);
+      if (running.length === 0) throw new DevStackError('not_found', `region ${region} is not running`);
       for (const one of running) one.signal('SIGSTOP');
     },
     async start(region) {

@@ -15,14 +15,14 @@ describe('an open directory', () => {
     expect(statSync(root).mode & 0o777).toBe(0o700);
   });
 
-  it('is rejected if a file is in its way', () => {
+  it('is rejected if a file is in the way', () => {
     const file = join(root, 'file');
     writeFileSync(file, '');
     for (const path of [file, join(file, 'under')]) {
       const rejection = expect.objectContaining({
         name: 'DevStackError',
         code: 'bad_option',
-        message: `${path} is not a directory: a file is in its way`,
+        message: `${path} is not a directory: a file is in the way`,
       }) as Error;
       expect(() => makeOpenDirectory(path)).toThrow(rejection);
     }

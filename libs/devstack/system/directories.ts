@@ -18,7 +18,7 @@ export function makeOpenDirectory(path: string): void {
     const { code, message } = cause as NodeJS.ErrnoException;
     const target = resolve(path);
     if (code === 'EEXIST' || code === 'ENOTDIR')
-      throw new DevStackError('bad_option', `${target} is not a directory: a file is in its way`, { cause });
+      throw new DevStackError('bad_option', `${target} is not a directory: a file is in the way`, { cause });
     throw new DevStackError('directory_unusable', `cannot create the directory ${target}: ${message}`, {
       cause,
     });

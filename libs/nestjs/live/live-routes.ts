@@ -155,10 +155,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
 
   private report(reported: unknown): void {
     const error = reported instanceof LiveError ? reported.cause : reported;
-    this.logger.error(
-      `a request of a browser has failed: ${String(error)}`,
-      (error as Error | undefined)?.stack,
-    );
+    this.logger.error(`a browser request failed: ${String(error)}`, (error as Error | undefined)?.stack);
   }
 }
 

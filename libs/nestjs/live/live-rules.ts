@@ -142,7 +142,7 @@ export class Access {
       if (verdict === true) return undefined;
       return typeof verdict === 'string' && verdict !== '' ? verdict : reasonDefault;
     } catch (cause) {
-      throw new LiveError('unavailable', `A rule of ${type} has failed. Send the request again.`, { cause });
+      throw new LiveError('unavailable', `A rule for ${type} failed. Send the request again.`, { cause });
     }
   }
 
@@ -150,7 +150,7 @@ export class Access {
     if (typeof answer !== 'object') return answer;
     return new Promise((resolve, reject) => {
       const cancel = this.clock.after(ruleMillisMax, () =>
-        reject(new Error(`a rule has not answered within ${ruleMillisMax} ms`)),
+        reject(new Error(`a rule did not return within ${ruleMillisMax} ms`)),
       );
       Promise.resolve(answer).finally(cancel).then(resolve, reject);
     });

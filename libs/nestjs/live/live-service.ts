@@ -75,7 +75,10 @@ export class LiveService {
     if (this.isClosed) throw new LiveError('unavailable', 'The service is stopping. Send the request again.');
     const ofUser = this.streams.get(user) ?? new Set();
     if (ofUser.size >= streamsPerUserMax)
-      throw new LiveError('overloaded', `A user can have ${streamsPerUserMax} streams. Close some tabs.`);
+      throw new LiveError(
+        'overloaded',
+        `A user can have at most ${streamsPerUserMax} streams. Close some tabs.`,
+      );
     const stream = new WatchStream({
       context: this.context,
       types: this.types,

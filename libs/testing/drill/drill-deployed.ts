@@ -91,7 +91,7 @@ export function drillDeployed<S = unknown, Region extends string = string>(
   const { noticeSeconds = noticeSecondsDefault } = plan;
   if (!(noticeSeconds > 0 && noticeSeconds <= noticeSecondsMax))
     throw new TypeError(
-      `noticeSeconds is a number above 0 and up to ${noticeSecondsMax}, not ${noticeSeconds}`,
+      `noticeSeconds must be a number above 0 and up to ${noticeSecondsMax}, not ${noticeSeconds}`,
     );
   const hide = (text: string): string => hideSecrets(text, plan.token);
   return {
@@ -139,7 +139,7 @@ function lockDrill(name: string, run: DrillRun): () => void {
   const lock = tryLock(`${pathOf(name, run)}.lock`, { holders: [thisProcess()] });
   if (lock.kind === 'held') {
     const pid = lock.by?.holders[0]?.pid;
-    throw new DrillRejected([`it already runs${pid === undefined ? '' : `, as process ${pid}`}`]);
+    throw new DrillRejected([`it is already running${pid === undefined ? '' : `, as process ${pid}`}`]);
   }
   const release = (): void => {
     process.off('exit', release);

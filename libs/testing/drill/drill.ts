@@ -164,7 +164,7 @@ export function checkPlan<S>(
   stepForm: string,
 ): void {
   if (!(perSecond >= 1 && perSecond <= perSecondMax))
-    throw new TypeError(`perSecond is a number from 1 to ${perSecondMax}, not ${perSecond}`);
+    throw new TypeError(`perSecond must be a number from 1 to ${perSecondMax}, not ${perSecond}`);
   if (prepare !== undefined && typeof prepare !== 'function')
     throw new TypeError('prepare must be a function');
   for (const [name, step] of Object.entries(steps))
@@ -260,7 +260,8 @@ export async function rehearseSteps<S, Atoll extends RunningRegions>(
 
     say(`${name}: ${perSecond} requests per second`);
     load.start();
-    const hold = (): Promise<void> => phase('the load runs', (report) => countSeconds(stepSeconds, report));
+    const hold = (): Promise<void> =>
+      phase('running the load', (report) => countSeconds(stepSeconds, report));
     const fromMillis = await holdUntilSteady(load, perSecond, hold);
     const startedAt = new Date(Date.now() - (performance.now() - fromMillis)).toISOString();
     symptoms.setUsual(measureOperations(load.samples, { fromMillis, untilMillis: Infinity }));
@@ -338,7 +339,7 @@ async function holdUntilSteady(load: AnyLoad, perSecond: number, hold: () => Pro
     requireSuccess(load);
     if (load.waiting <= perSecond) return fromMillis;
     if (performance.now() > deadline) {
-      const backlog = `${load.waiting} requests wait for a response before any fault`;
+      const backlog = `${load.waiting} requests are waiting for a response before any fault`;
       throw new DrillRejected([`${backlog}: the regions are too slow for ${perSecond} per second`]);
     }
   }

@@ -14,7 +14,7 @@ afterAll(() => rm(directory, { recursive: true }));
 it('a fault does not begin if the drill is interrupted before its command has started', async () => {
   const lines: string[] = [];
   const faults = await PendingReverts.open(join(directory, 'reverts.json'), (line) => lines.push(line));
-  const fault = expect(faults.begin({ run: 'sleep 600', revert: 'true' })).rejects.toThrow('being ended');
+  const fault = expect(faults.begin({ run: 'sleep 600', revert: 'true' })).rejects.toThrow('is stopping');
   // The drill now saves the command that reverts the fault.
   await Promise.resolve();
   await faults.stop();

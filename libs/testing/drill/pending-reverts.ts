@@ -70,7 +70,7 @@ export class PendingReverts {
       this.pending.push(entry);
       await this.save();
       // From here until the command has started, `stop` cannot come in between.
-      if (this.isStopping) throw new Error('the drill is being ended');
+      if (this.isStopping) throw new Error('the drill is stopping');
       const child = this.start(run);
       this.fault = child;
       const ended = problemOf(run, child);

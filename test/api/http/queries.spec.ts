@@ -149,7 +149,7 @@ describe('the indexes of a type', () => {
     await expect(client.query('order', c17, { maxWaitMillis: 0 })).rejects.toMatchObject({
       problem: { status: 503, code: 'index_not_ready', retryable: true, progress: { done: 1, total: 4 } },
     });
-    expect(await status()).toContain('us builds the index byCustomer of order: 1 of 4 entities');
+    expect(await status()).toContain('us is building the index byCustomer of order: 1 of 4 entities');
     database.indexBuildStep = 1;
     await client.query('order', c17, { maxWaitMillis: 30_000 });
     expect(await status()).not.toContain('byCustomer');

@@ -268,7 +268,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
         expect(await bodyOf(response)).toEqual({
           status: 503,
           code: 'unavailable',
-          detail: 'A rule of item has failed. Send the request again.',
+          detail: 'A rule for item failed. Send the request again.',
           retryable: true,
         });
       expect(service.errors.join()).toContain('a bug in a rule');

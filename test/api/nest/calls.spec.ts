@@ -248,7 +248,7 @@ describe('after an unknown outcome in a request without a key', () => {
     expect(await unitsOf(tea.id)).toEqual(sold);
   });
 
-  it('withReservation says so if the units are on sale again', async () => {
+  it('withReservation says so if the units go on sale again', async () => {
     const tea = { ...(await twoOfTen()), forMillis: 1_000 };
     async function slowWork(): Promise<never> {
       await expect.poll(() => unitsOf(tea.id)).toMatchObject([{ value: 10 }, { value: 10 }]);
@@ -259,7 +259,7 @@ describe('after an unknown outcome in a request without a key', () => {
       compensate: work,
       isRejection,
     });
-    await expect(reserved).rejects.toThrow('the units are on sale again');
+    await expect(reserved).rejects.toThrow('the units go on sale again');
   });
 
   it('withReservation confirms, because no retry will', async () => {

@@ -27,7 +27,7 @@ beforeEach(async (context) => {
 it('shows commands that address the development stack of the console', async () => {
   const option = `--port-base ${new URL(url).port}`;
   await page.goto(`${url}/regions`);
-  await page.getByText('No verification has ended yet').waitFor();
+  await page.getByText('No verification has finished yet').waitFor();
   const commands = await page.locator('main code').allInnerTexts();
   expect(commands.map((text) => text.replace(/^.* (handover|verify|dev stop)/, '$1'))).toEqual([
     `handover ${option} --all --to us --apply`,
@@ -64,7 +64,7 @@ it('tells the story of the payment as it happens if the visitor cuts off us', as
   };
   await expect.poll(isCaptured, { interval: 1_000, timeout: 60_000 }).toBe(true);
   const story = page.locator('.title .lead');
-  expect(await story.innerText()).toMatch(/^eu and ap are a majority, and go on\. us is alone/);
+  expect(await story.innerText()).toMatch(/^eu and ap are a majority, and continue\. us is alone/);
   await page.getByRole('button', { name: 'Connect all' }).click();
   await story.getByText('Captured once, by Till 3').waitFor();
   await page.getByRole('link', { name: 'payment/play-' }).click();

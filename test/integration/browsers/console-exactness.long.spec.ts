@@ -132,7 +132,7 @@ describe('one intention', () => {
       // The banner appears while eu is missing the restore.
       memory.cut();
       await doubleClick(rows.nth(2).getByRole('button', { name: 'Restore' }));
-      await page.getByText('These are the conflicts that us knows.').waitFor();
+      await page.getByText('These are the conflicts in us.').waitFor();
       await rows.nth(2).getByText('Restored: lost.').waitFor();
       expect(await boxesOf(page.locator('tbody :is(tr, button)'))).toEqual(before);
       expect(await valuesOf(type, ids, 'title')).toEqual(['kept', 'kept', 'lost', 'kept']);

@@ -136,7 +136,7 @@ it('shows an entity with a long history in pages, and which change has not arriv
 it('counts all conflicts, shows them in pages, and says which ones are missing', async () => {
   await page.goto(`${server.url}/conflicts`);
   await page.getByText(/ap has not answered for/).waitFor();
-  await page.getByText('These are the conflicts that us knows.').waitFor();
+  await page.getByText('These are the conflicts in us.').waitFor();
   const count = conflictCount.toLocaleString('en').replaceAll(',', '\u202f');
   await page.getByText(`cart: coupon ${count} entities`).waitFor();
   expect(await violations(page)).toEqual([]);

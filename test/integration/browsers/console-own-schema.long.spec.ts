@@ -123,7 +123,7 @@ it('says on every screen that the data is in memory, also on a phone', async () 
 
 it('shows no addresses of servers, and each heading on a line of its own', async () => {
   await page.goto(`${server.url}/regions`);
-  await page.getByText('No verification has ended yet').waitFor();
+  await page.getByText('No verification has finished yet').waitFor();
   const columns = page.getByRole('group', { name: 'Addresses' }).getByRole('columnheader');
   expect(await columns.allTextContents()).toEqual(['Process', 'HTTP', 'Screens', 'gRPC']);
   const lefts = await page

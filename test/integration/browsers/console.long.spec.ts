@@ -591,7 +591,7 @@ it('offers only what the access token allows, and names the role that is missing
     await page.getByRole('heading', { name: 'cart/1' }).waitFor();
     expect(await page.getByRole('button', { name: 'Change…' }).count()).toBe(0);
     await page.goto(`${reading.url}/conflicts`);
-    await page.getByRole('heading', { name: 'Nothing waits for a user' }).waitFor();
+    await page.getByRole('heading', { name: 'Nothing to decide' }).waitFor();
     expect(await violations(page)).toEqual([]);
   } finally {
     await reading.close();
@@ -692,7 +692,7 @@ describe('Regions', () => {
   it('says that all is well, or which link is cut', async () => {
     await page.goto(`${server.url}/regions`);
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
-    await expect.poll(() => page.getByRole('cell', { name: 'Nothing waits' }).count()).toBe(6);
+    await expect.poll(() => page.getByRole('cell', { name: 'No backlog' }).count()).toBe(6);
     expect(await violations(page)).toEqual([]);
     await regions.stack.link('us', 'eu').cut();
     await regions.stack.link('eu', 'us').cut();
@@ -713,7 +713,7 @@ describe('Regions', () => {
 
   it('shows the last verification', async () => {
     await page.goto(`${server.url}/regions`);
-    await page.getByText('No verification has ended yet').waitFor();
+    await page.getByText('No verification has finished yet').waitFor();
     expect(await page.getByText('The data is in memory').count()).toBe(0);
     const [first] = regions.clients;
     await expect.poll(async () => (await verify(first!, { deep: true })).outcome).toBe('equal');
@@ -793,7 +793,7 @@ describe('Regions', () => {
       await page.goto(`${partial.url}/entities/cart/${body.entities[0].id}`);
       await page.getByText('ap does not answer.').waitFor();
       await page.goto(`${partial.url}/play/cart`);
-      await page.getByText('No answer from: ap. Play goes on when all regions answer.').waitFor();
+      await page.getByText('No answer from: ap. Play continues when all regions answer.').waitFor();
       expect(await violations(page)).toEqual([]);
     } finally {
       await partial.close();
@@ -928,7 +928,7 @@ describe('Conflicts', () => {
       body: '{"name":"Matcha"}',
     });
     await restore.click();
-    await page.getByRole('alert').getByText('It has changed meanwhile.').waitFor();
+    await page.getByRole('alert').getByText('It has since changed.').waitFor();
 
     await page.getByRole('link', { name: 'All conflicts' }).click();
     await page.getByRole('link', { name: 'past conflicts' }).click();

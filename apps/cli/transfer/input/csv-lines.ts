@@ -44,7 +44,9 @@ export async function* readCsvLines(
   if (!table) return;
   const { separator, title, rows } = table;
   if (format.spellings.backslash === 'escape' && separator !== '\t')
-    throw usage('--backslash escape is only for cells between tabs; export the table as CSV without escapes');
+    throw usage(
+      '--backslash escape is only for tab-separated cells; export the table as CSV without escapes',
+    );
   if (title.trim() !== '') yield { number: 1, bytes: Buffer.from(title), kind: 'title', text: title };
   let header: Header | undefined;
   for await (const row of rows) {

@@ -89,7 +89,7 @@ describe('a line with the id of an earlier one', () => {
     const { code, out, err, rejected, valueOf } = await importItems(variants, '--csv', ...flags);
     expect(await valueOf('mug')).toMatchObject({ name: 'Blue mug', price: 9 });
     expect([code, out]).toEqual([1, '4 lines: 2 created, 0 changed, 1 unchanged, 1 rejected\n']);
-    expect(err).toMatch(/^line 4: line 2 has the id ".*mug" with other values/);
+    expect(err).toMatch(/^line 4: line 2 has the id ".*mug" with different values/);
     expect(err).not.toContain('--update');
     expect(rejected).toBe('id,name,price\n');
   });
@@ -215,7 +215,7 @@ describe('a file as another program saves it', () => {
     ['id,price\n@1,1.250\n@2,"3,5"\n', [], 'line 2: field "price": "1.250" is ambiguous'],
     ['id,seenAt\n@1,2026-02-03 10:15.5Z\n', [], 'expected a valid time'],
     ['id,day\n@1,mar apr 2026\n', [], 'expected a valid date'],
-    ['id,price\n@1,x\n@1,x\n', [], 'line 3: the line is a copy of a rejected one'],
+    ['id,price\n@1,x\n@1,x\n', [], 'line 3: the line is a duplicate of a rejected line'],
     ['id,name\n--,----\n1.23457E+12,a\n', [], 'line 3: the id "1.23457E+12" looks like'],
   ])('stores no guess for %j', async (input, flags, message) => {
     const { err, valueOf } = await importItems(input, '--csv', ...flags);
@@ -340,7 +340,7 @@ describe('an endless line in a pipe', () => {
 it('does not parse JSON that nests too deeply', async () => {
   const parse = vi.spyOn(JSON, 'parse');
   const { err } = await importItems(`{"id":"@1","any":${'['.repeat(100_000)}${']'.repeat(100_000)}}`);
-  expect(err).toContain('line 1: JSON may nest 64 levels deep');
+  expect(err).toContain('line 1: JSON must not nest more than 64 levels deep');
   expect(parse.mock.calls.filter(([json]) => json.length > 100_000)).toHaveLength(0);
 });
 

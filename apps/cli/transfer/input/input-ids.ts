@@ -46,7 +46,7 @@ export class InputIds {
     if (this.insert.run(id, number, digest).changes === 1) return line;
     const first = this.select.get(id) as { readonly number: number; readonly digest: string };
     if (first.digest === digest && line.kind === 'bad') return line;
-    const reason = `line ${first.number} has the id ${excerpt(id)} with other values; keep one line per id`;
+    const reason = `line ${first.number} has the id ${excerpt(id)} with different values; keep only one line`;
     return { number, bytes, kind: 'repeat', id, reason: first.digest === digest ? undefined : reason };
   }
 }

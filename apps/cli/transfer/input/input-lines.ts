@@ -109,14 +109,14 @@ function checkId(id: Json): string {
 export function rejectUtf16(start: Buffer): void {
   if (isUtf16(start))
     throw usage(
-      'the input is UTF-16, but must be UTF-8; save it in that encoding. If `>` of Windows PowerShell has written it, use cmd or PowerShell 7.4 or newer',
+      'the input is UTF-16, but must be UTF-8; save it in that encoding. If `>` in Windows PowerShell wrote it, use cmd or PowerShell 7.4 or newer',
     );
 }
 
 /** Checks the depth first, because the parser needs far more memory for a bracket than the text does. */
 export function tryJson(text: string): Json | SyntaxError | BadLine {
   if (/^\s*[[{]/.test(text) && nestingDepth(text, jsonDepthMax) > jsonDepthMax)
-    return new BadLine(`JSON may nest ${jsonDepthMax} levels deep`);
+    return new BadLine(`JSON must not nest more than ${jsonDepthMax} levels deep`);
   try {
     return parseJson(text) as Json;
   } catch (error) {

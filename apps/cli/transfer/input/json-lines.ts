@@ -119,7 +119,7 @@ function rejectOtherFormats({ number, bytes }: RawLine, text: string): void {
   if (text.startsWith('['))
     throw usage(`line ${number} begins a JSON array; write one object per line, as jq -c '.[]' does`);
   if (!text.includes('{') && /(?:^|[,;\t])"?id"?(?:[,;\t]|$)/i.test(text))
-    throw usage(`line ${number} is a header of CSV; add --csv`);
+    throw usage(`line ${number} is a CSV header; add --csv`);
 }
 
 /**

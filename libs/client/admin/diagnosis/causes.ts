@@ -153,7 +153,7 @@ function unknownRegions(failed: readonly FailedRegion[]): readonly HealthProblem
 
 /** Both ends of each link report the same pair of versions. */
 function incompatibleVersions(running: readonly RunningRegion[]): readonly HealthProblem[] {
-  const text = 'the regions run versions of Atoll that do not work together';
+  const text = 'the regions run incompatible versions of Atoll';
   return running
     .flatMap(({ links }) => links.flatMap(incompatibilitiesOf))
     .map((problem) => ({ ...problem, text, detail: problem.text }));

@@ -29,7 +29,7 @@ export interface Diagnosis {
 const noResponse = 'All requests from here fail: no region responds.';
 
 const election: HealthProblem = {
-  text: 'the regions elect leaders, which should take a few seconds',
+  text: 'the regions are electing leaders, which should take a few seconds',
   runbook: 'network-partition',
   regions: [],
   isContact: false,

@@ -37,7 +37,7 @@ export class Scan {
     const { type, visited, written } = this;
     if (visited.has(id)) return false;
     if (this.oldest && (written === 'too many' || written.has(id))) {
-      const detail = `queryAll: the loop writes entities of ${type}, and has read more than ${rememberedIdsMax}, so it could visit ${type}/${id} twice. Its earlier writes stay. For so many entities, use listAll, or collect the ids before you write`;
+      const detail = `queryAll: the loop writes entities of ${type}, and has read more than ${rememberedIdsMax}, so it could visit ${type}/${id} twice. Its earlier writes stay. For this many entities, use listAll, or collect the ids before you write`;
       throw new AtollError('too_large', detail, { retryable: false });
     }
     if (visited.add(id).size > rememberedIdsMax) {

@@ -42,7 +42,7 @@ const purposeLengthMax = 200;
 
 export function checkPurpose(purpose: string): void {
   if (typeof purpose === 'string' && purpose !== '' && purpose.length <= purposeLengthMax) return;
-  const detail = `the purpose of units has 1 to ${purposeLengthMax} characters, for example "order 17"`;
+  const detail = `the purpose of units must have 1 to ${purposeLengthMax} characters, for example "order 17"`;
   throw new AtollError('invalid_request', detail, { retryable: false });
 }
 

@@ -98,7 +98,7 @@ async function workAndSettle<T>(
     return { kind: 'compensated', reason };
   } catch (error) {
     // After an ordinary error, the caller would start again with a new key, and do the work twice.
-    throw asRetryable(purpose, error, 'The work is done, but its confirmation or compensate failed');
+    throw asRetryable(purpose, error, 'The work is done, but confirming or compensating it failed');
   }
 }
 
@@ -106,7 +106,7 @@ async function workAndSettle<T>(
 async function confirmUnknownWork(reservation: Reservation, dot: string, failure: AtollError): Promise<void> {
   const reason = await reservation.confirm(dot).catch((error: unknown) => error);
   if (reason === undefined) return;
-  const advice = `The reservation ${dot} was not confirmed, so the units are on sale again when it has expired; check the work, and compensate it`;
+  const advice = `The reservation ${dot} was not confirmed, so the units go on sale again when it expires; check the work, and compensate it`;
   throw new OutcomeUnknown(reservation.purpose, new AggregateError([failure, reason]), advice);
 }
 

@@ -46,7 +46,9 @@ export class OpenTransaction implements RunningTransaction {
   finishChanges(): readonly EncodedChange[] {
     const open = [...this.requested].find((key) => !this.received.has(key));
     if (open === undefined) return [...this.written.values()];
-    throw invalidRequest(`the transaction function has returned before its read of ${open}; await each read`);
+    throw invalidRequest(
+      `the transaction function returned before its read of ${open} ended; await each read`,
+    );
   }
 
   newId(purpose: string): string {
@@ -84,9 +86,7 @@ export class OpenTransaction implements RunningTransaction {
     const keys = given.map((id: string) => this.add({ type, id }));
     const written = keys.find((key) => this.written.has(key));
     if (written !== undefined)
-      throw invalidRequest(
-        `the transaction function reads ${written} after it has written it; read it first`,
-      );
+      throw invalidRequest(`the transaction function reads ${written} after writing it; read it first`);
     for (const key of keys) this.requested.add(key);
     const reads = await Promise.all(this.source.read(type, given.map(String)));
     for (const read of reads) this.received.set(entityKey(read), read);
@@ -146,6 +146,6 @@ function joinChanges(earlier: EncodedChange, later: EncodedChange): EncodedChang
       ...(later.event && { event: later.event }),
       ...(later.metadata && { metadata: { ...earlier.metadata, ...later.metadata } }),
     };
-  const detail = `the transaction function writes ${entityKey(later)} twice. Only updates without a further event or condition can follow a write; make it one write`;
+  const detail = `the transaction function writes ${entityKey(later)} twice. A second write must be an update with no further event or condition; combine the two`;
   throw new AtollError('duplicate_entity', detail, { retryable: false });
 }

@@ -73,7 +73,7 @@ export function buildReport(
   const failures = [
     ...(typeof end === 'string' ? [hide(end)] : []),
     ...(broken.length > 0
-      ? [`${count(broken.length, 'lost write')} had to survive this failure, whatever the limits are`]
+      ? [`${count(broken.length, 'lost write')} should have survived this failure, regardless of the limits`]
       : []),
     ...checks.filter(({ passed }) => !passed).map(describeFailure),
   ];

@@ -44,7 +44,7 @@ describe('the HTML of a report', () => {
 
   it('calls a loss a bug only if a promise was broken', () => {
     expect(withLost([{ ...lostWrite, acks: '1', cause: 'too-few-acks' }])).not.toContain('bug');
-    expect(withLost([{ ...lostWrite, acks: '1', cause: 'broken-promise' }])).toContain('bug of Atoll');
+    expect(withLost([{ ...lostWrite, acks: '1', cause: 'broken-promise' }])).toContain('bug in Atoll');
   });
 
   it('shows the latency of each operation before the first step, and in each step', () => {
@@ -63,9 +63,9 @@ describe('the HTML of a report', () => {
     expect(render({ timeline: { us: region } })).not.toContain('Failed requests per second');
   });
 
-  it('says what to do next if a number is higher than expected, or if the drill did not reach its end', () => {
+  it('says what to do next if a number is higher than expected, or if the drill did not finish', () => {
     expect(render({ checks: [] })).not.toContain('What to do next');
     expect(render()).toContain('Compare the latency before the first step');
-    expect(render({ end: null })).toContain('did not reach its end');
+    expect(render({ end: null })).toContain('did not finish');
   });
 });

@@ -125,7 +125,7 @@ ${failures.length === 0 ? '' : list(failures)}
 ${rows.length === 0 ? note('The drill has no targets.') : table('numbers', ['target', 'at most', 'measured', 'result'], rows)}</section>`;
 }
 
-const reportBug = 'Report this as a bug of Atoll, with the JSON file beside this report.';
+const reportBug = 'Report this as a bug in Atoll, with the JSON file beside this report.';
 
 const explanations = {
   'no-acks':
@@ -133,7 +133,7 @@ const explanations = {
     "The option acks: '1', or a strong type, would have prevented that: the write then succeeds only if a second region has it.",
   'too-few-acks':
     "had acks or a strong type, but too few copies for this failure. With acks: 'all', a write survives while any database does.",
-  'broken-promise': `had to survive this failure. ${reportBug}`,
+  'broken-promise': `should have survived this failure. ${reportBug}`,
 } as const satisfies Readonly<Record<LossCause, string>>;
 
 function describeLostWrites(lost: readonly LostWrite[]): string {
@@ -172,19 +172,17 @@ const advice = {
   staleReads:
     'Only strong reads, and reads in the session of a write, always contain recent writes. Use one of them where your service cannot accept stale reads.',
   nonLinearizable:
-    'Only the writes and the strong reads of strong types are linearizable. If the operation has no other requests, a promise is broken. Send us the JSON file beside this report then.',
+    'Only the writes and the strong reads of strong types are linearizable. If the operation has no other requests, a guarantee is broken: send us the JSON file beside this report.',
   differences:
     'The regions can differ while other clients write. If none did, follow the runbook atoll-regions-differ.',
-  forks: 'A database has used the numbers of its events twice. Follow the runbook atoll-fork.',
+  forks: 'A database has reused event numbers. Follow the runbook atoll-fork.',
   conflicts: 'Concurrent writes changed the same field. Choose a policy that merges them, or a strong type.',
 } as const satisfies Readonly<Record<Check['name'], string | undefined>>;
 
 function describeNextSteps({ checks, end }: DrillReport): string {
   const exceeded = checks.filter(({ passed, measured }) => !passed && measured !== null);
   const items = new Set([
-    ...(end === null
-      ? ['The drill did not reach its end. Correct what is named above, and run it again.']
-      : []),
+    ...(end === null ? ['The drill did not finish. Fix the problems listed above, and run it again.'] : []),
     ...(checks.some(({ untested }) => untested)
       ? [
           'A target was not tested. Change the load or the steps, or remove the target. The load must return what it writes and reads.',

@@ -17,14 +17,14 @@ interface Plot {
 const plots: readonly Plot[] = [
   {
     title: 'Successful responses per second',
-    explanation: 'Each row shows the clients near one region, also when another region responded.',
+    explanation: 'Each row shows the clients near one region, even when another region responded.',
     seriesOf: ({ responses }) => responses,
     format: (value) => count(value, 'response'),
     kind: 'good',
   },
   {
     title: 'Failed requests per second',
-    explanation: 'A request fails after all its attempts, and counts in the second of its last one.',
+    explanation: 'A request fails after all its attempts, and counts in the second of its last attempt.',
     seriesOf: ({ errors }) => errors,
     format: (value) => count(value, 'request'),
     kind: 'bad',
@@ -39,7 +39,8 @@ const plots: readonly Plot[] = [
   {
     title: 'Events that each region is missing',
     explanation:
-      'Each other region counts its own events, while it runs. In a grey second, none of them had a count.',
+      'Each running region counts which of its events the others are missing. ' +
+      'Grey means that no count was available.',
     seriesOf: ({ behind }) => behind,
     format: (value) => count(value, 'event'),
     kind: 'neutral',

@@ -175,7 +175,8 @@ const onlyForWholeDrill: ReadonlySet<string> = new Set([
  * @throws TypeError for a number or an operation that does not exist
  */
 export function checkExpectations(expected: Expectations | undefined, operations: readonly string[]): void {
-  if (expected === undefined) throw new TypeError('expect is missing: write the largest values that pass');
+  if (expected === undefined)
+    throw new TypeError('expect is missing: set it to the largest acceptable values');
   for (const [name, atMost] of Object.entries(expected) as [string, unknown][]) {
     requireOneOf('expect', name, Object.keys(numberNames));
     if (isLimit(atMost)) continue;
