@@ -32,7 +32,7 @@ async function readFlags(): Promise<{ readonly settings?: string; readonly outpu
 }
 
 const { settings, output } = await readFlags();
-setTimeout(() => void exitWith(1, `the checks did not end within ${millisMax / 1000} s`), millisMax);
+setTimeout(() => void exitWith(1, `the checks did not finish within ${millisMax / 1000} s`), millisMax);
 replaceLookups();
 const checks = await checkDeployment(process.env, settings);
 const healthy = checks.every(({ result }) => result !== 'failed');

@@ -92,8 +92,8 @@ function stopSignals(): Readonly<Record<'stopped' | 'hurried', Promise<void>>> {
  * end, so nothing of this process is kept.
  */
 async function startAgain(region: RunningRegion, reason: string, log: Log): Promise<void> {
-  log('warn', `${reason}: the process starts again`);
-  const stopping = region.stop().catch((error: unknown) => log('warn', 'stopping has failed', { error }));
+  log('warn', `${reason}: the process is restarting`);
+  const stopping = region.stop().catch((error: unknown) => log('warn', 'shutdown failed', { error }));
   await Promise.race([stopping, pause(restartMillisMax)]);
   replaceProcess([]);
 }

@@ -51,9 +51,9 @@ it('logs nothing while the settings stay the same', async () => {
 });
 
 it.each([
-  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@other/atoll' }, 'another host or database'],
-  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@db/other' }, 'another host or database'],
-  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@db/atoll?host=other' }, 'another host or database'],
+  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@other/atoll' }, 'a different host or database'],
+  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@db/other' }, 'a different host or database'],
+  [{ ATOLL_POSTGRES_URL: 'postgres://atoll:new@db/atoll?host=other' }, 'a different host or database'],
   [
     {
       ATOLL_KAFKA: 'us=other:9092',

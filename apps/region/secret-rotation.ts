@@ -85,9 +85,9 @@ function whyRestart(present: Settings, next: Settings): string | undefined {
   if (next.tokens.length === 0 && present.tokens.length > 0)
     return 'there are no tokens any more, so every request would have the role admin';
   if (next.deployment !== present.deployment || next.region !== present.region)
-    return 'the settings are those of another region';
+    return 'the settings belong to another region';
   if (databaseOf(next.postgresUrl) !== databaseOf(present.postgresUrl))
-    return 'the URL of Postgres names another host or database';
+    return 'the Postgres URL points to a different host or database';
   for (const [region, brokers] of present.kafka)
     if (next.kafkaSecurity.has(region) && !next.kafka.get(region)?.some((one) => brokers.includes(one)))
       return `the credentials for the Kafka of ${region} are for other brokers`;

@@ -52,7 +52,7 @@ export async function startRegion(
     // The database has just responded. Processes that start together can be too busy to open a further
     // connection in time.
     if (!(error instanceof LogUnavailable) || attemptsLeft === 1) throw error;
-    log('warn', 'the database does not respond yet', { error });
+    log('warn', 'the database is not responding yet', { error });
     return startRegion(settings, log, version, attemptsLeft - 1);
   }
   return {

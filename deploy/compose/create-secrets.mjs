@@ -55,7 +55,7 @@ if (!existsSync(original)) {
   if (regions.some((region) => existsSync(`/secrets/region-${region}/settings.yaml`))) {
     throw new Error(
       'The volume secrets-original is empty, but the regions have secrets. New ones would lock them out of their databases. ' +
-        'To delete all data and begin again, run `docker compose down --volumes`.',
+        'To delete all data and start over, run `docker compose down --volumes`.',
     );
   }
   writeSecret(original, userIds.root, JSON.stringify(createSecrets()));

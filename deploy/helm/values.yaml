@@ -24,12 +24,12 @@ strategy:
   type: RollingUpdate
   rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
 
-# All caches and queues follow from the limit of the memory, which must be at least 512Mi.
+# The sizes of all caches and queues follow from the memory limit, which must be at least 512Mi.
 resources:
   requests: { cpu: '1' }
   limits: { memory: 2Gi }
 
-# After SIGTERM a process serves on for this time, until every load balancer has taken it out.
+# After SIGTERM a process keeps serving for this long, until every load balancer has removed it.
 stopDelaySeconds: 10
 
 # The type LoadBalancer needs loadBalancerSourceRanges. With `internal`, AWS, Azure and Google Cloud give it a
@@ -53,7 +53,7 @@ services:
 # Who may connect to the pods, besides the pods themselves and the loadBalancerSourceRanges.
 networkPolicy:
   enabled: true
-  # In the form of Kubernetes. Add your services, Prometheus, and regions in other namespaces. Default: this
+  # In Kubernetes syntax. Add your services, Prometheus, and regions in other namespaces. Default: this
   # namespace.
   from:
     - podSelector: {}
@@ -65,7 +65,7 @@ ipv6: false
 podMonitor:
   enabled: false
   labels: {}
-  # With a longer one, some alerts begin and end late.
+  # With a longer interval, some alerts begin and end late.
   interval: 15s
 
 # The pods spread over the values of these labels of nodes, where they can.
@@ -77,13 +77,13 @@ podSecurityContext:
   runAsGroup: 990
   fsGroup: 990
 
-# Further variables, in the form of Kubernetes, such as ATOLL_POSTGRES_URL from the Secret of a Postgres
+# Extra variables, in Kubernetes syntax, such as ATOLL_POSTGRES_URL from the Secret of a Postgres
 # operator.
 env: []
 # For files that something else renews: cert-manager, Vault, or a sidecar. A process reads them again every
 # 10 s.
 extraVolumes: []
-# Of the region and of the doctor. Do not use subPath: Kubernetes does not update such a file.
+# Mounts for the region and the doctor. Do not use subPath: Kubernetes does not update such a file.
 extraVolumeMounts: []
 # They run before the region and before the doctor, and can write the first files.
 # With restartPolicy: Always, one keeps running beside both. A proxy to Postgres belongs here.

@@ -151,7 +151,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Strong reads and writes fail in {{ $labels.job }}: it reaches no leader with a majority for {{ $value }} shards'
+          summary: 'Strong reads and writes fail in {{ $labels.job }}: it cannot reach a leader with a majority for {{ $value }} shards'
           runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollSlowCommits
         expr: >-
@@ -160,7 +160,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'Writes are slow in {{ $labels.job }}, and strong writes in all regions while it leads: its Postgres commits slowly'
+          summary: 'Writes are slow in {{ $labels.job }}, and so are strong writes in all regions while it leads: its Postgres commits slowly'
           runbook: docs/operating/runbooks/atoll-slow-commits.md
       - alert: AtollStreamBlocked
         expr: >-
@@ -169,7 +169,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
+          summary: '{{ $labels.job }} has stopped storing events from {{ $labels.from }} in some shards'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollIsolated
         expr: >-
@@ -178,7 +178,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.job }} cannot read its Kafka cluster, and atoll status names the cause. It continues to serve, and fetches events from other regions'
+          summary: '{{ $labels.job }} cannot read its Kafka cluster; atoll status shows the cause. It continues to serve, and fetches events from other regions'
           runbook: docs/operating/runbooks/atoll-isolated.md
       - alert: AtollNotReady
         expr: >-
@@ -188,7 +188,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} of {{ $labels.job }} runs, and serves no requests'
+          summary: '{{ $labels.instance }} of {{ $labels.job }} is running but serves no requests'
           runbook: docs/operating/runbooks/atoll-not-ready.md
 
       - alert: AtollConvergenceSlow
@@ -222,7 +222,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to fix'
+          summary: '{{ $labels.job }} reports a problem with {{ $labels.subject }} that an operator has to fix'
           runbook: docs/operating/runbooks/atoll-deployment-problem.md
       - alert: AtollOverloaded
         expr: >-
@@ -232,7 +232,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} rejects requests, because its limit for {{ $labels.reason }} is reached'
+          summary: '{{ $labels.job }} rejects requests, because it has reached its limit for {{ $labels.reason }}'
           runbook: docs/operating/runbooks/atoll-overloaded.md
       - alert: AtollEventsQuarantined
         expr: max by (job) (atoll_quarantined_events) > 0
@@ -250,7 +250,7 @@ groups:
           )
         labels: { severity: warning }
         annotations:
-          summary: 'A bug in {{ $labels.job }} rejects each {{ $labels.during }} that meets it'
+          summary: 'A bug in {{ $labels.job }} causes each {{ $labels.during }} that triggers it to fail'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollRegionsDiffer
         # A new process reads the findings after a minute. Until then, the last value of the former process
@@ -268,7 +268,7 @@ groups:
           and sum by (reason, job) (rate(atoll_records_rejected_total[10m] offset 10m)) > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} does not store some records of its Kafka cluster, or fetched events: {{ $labels.reason }}'
+          summary: '{{ $labels.job }} rejects some Kafka records or fetched events: {{ $labels.reason }}'
           runbook: docs/operating/runbooks/atoll-records-rejected.md
       - alert: AtollConflictRateHigh
         expr: atoll:conflicts:ratio5m > 0.01 unless atoll:conflicts:ratio1m <= 0.01

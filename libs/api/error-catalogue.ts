@@ -80,7 +80,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   invalid_value: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
-    title: 'A value does not fit its value schema',
+    title: 'A value does not match its value schema',
     meaning:
       'The value schema or the merge policy rejects a value, the value schema would drop a property, or a string contains U+0000 or a lone surrogate.',
     whatToDo: 'Correct the value at the path that `errors` gives.',
@@ -90,7 +90,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'OUT_OF_RANGE',
     title: 'A number is out of range',
     meaning:
-      'An integer is outside ±(2^53−1), a number has digits that a 64-bit float cannot keep, or the result would leave the range.',
+      'An integer is outside ±(2^53−1), a number has more digits than a 64-bit float can hold, or the result would leave the range.',
     whatToDo: 'Send a number within the range, or a long one as a string.',
   },
   observed_required: {
@@ -117,14 +117,14 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The entities are not in one partition',
     meaning:
-      'All entities of a transaction must have strong types and the same partition key. `errors` gives the first entity that does not fit.',
+      'All entities of a transaction must have strong types and the same partition key. `errors` gives the first entity that breaks this rule.',
     whatToDo:
       'Give entities that change together the same partition key. Otherwise change them one after the other, and plan a compensation for the first.',
   },
   duplicate_entity: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
-    title: 'An entity is named twice',
+    title: 'An entity is listed twice',
     meaning: 'A transaction lists the same entity twice.',
     whatToDo: 'Put all operations on the entity into one change.',
   },
@@ -174,7 +174,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   too_deep: {
     httpStatus: 400,
     grpcStatus: 'INVALID_ARGUMENT',
-    title: 'The JSON nests too deeply',
+    title: 'The JSON is nested too deeply',
     meaning: 'The JSON in the body is nested too deeply.',
     whatToDo: 'Flatten the value.',
   },
@@ -290,7 +290,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'Writes that this session has seen were lost with the database of their region. `lostWrites` lists their event ids, as ranges from `first` to `last`.',
     whatToDo:
-      'Continue with the token in `session`, as the TypeScript client does automatically. Read the affected data again, and repeat the writes that you still want.',
+      'Continue with the token in `session`, as the TypeScript client does automatically. Read the affected data again, and redo the writes that you still want.',
     properties: ['lostWrites', 'session'],
   },
   not_caught_up: {
@@ -395,7 +395,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   owner_moved: {
     httpStatus: 503,
     grpcStatus: 'UNAVAILABLE',
-    title: 'The shard is changing its owner',
+    title: 'The shard is changing owners',
     meaning:
       'The process that owned the shard of this entity has just lost or released it. Another process of the region takes over.',
     whatToDo: 'Retry with the same mutation id.',
@@ -403,7 +403,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   not_leader: {
     httpStatus: 503,
     grpcStatus: 'UNAVAILABLE',
-    title: 'No leader serves the shard at the moment',
+    title: 'The shard has no leader at the moment',
     meaning:
       'The shard of this strong entity had no leader within `Atoll-Max-Wait`. An election or a handover is in progress, or the leader is unreachable. `leader`, if present, names a leader that works, but that this region cannot reach. The request then fails without waiting for `Atoll-Max-Wait`, and was not executed.',
     whatToDo:
@@ -432,7 +432,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   overloaded: {
     httpStatus: 429,
     grpcStatus: 'RESOURCE_EXHAUSTED',
-    title: 'The region accepts no more requests at the moment',
+    title: 'The region cannot accept more requests at the moment',
     meaning:
       'Requests arrive faster than the process handles them, or it has reached a limit on requests, bytes or queued writes. If `limit` is `waiting`, too many calls wait for other regions, as during a network partition. Calls that need no other region still succeed then. If `limit` is `queue`, the client has not sent the call, because its own queue is too old or too large.',
     whatToDo: 'Retry with the same mutation id after a random pause that grows with each attempt.',
@@ -510,7 +510,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   internal: {
     httpStatus: 500,
     grpcStatus: 'INTERNAL',
-    title: 'An error inside the service',
+    title: 'An internal error occurred',
     meaning:
       'An unexpected error occurred. The log has the details under the `requestId`. A write may have taken effect.',
     whatToDo: 'Report the `requestId`. You can retry a write with the same mutation id.',

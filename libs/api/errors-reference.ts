@@ -8,12 +8,12 @@ Over HTTP, an error is an RFC 9457 problem (\`application/problem+json\`) with t
 - \`code\`: one of the codes below. Use it in your program's decisions.
 - \`detail\`: a description for humans.
 - \`retryable\`: whether the same request can succeed later. Wait for the seconds in \`Retry-After\`, and [retry a write with the same mutation id](api.md#retries).
-- \`errors\`: the wrong values, each with a JSON pointer into the body as \`path\`.
+- \`errors\`: the invalid values, each with a JSON pointer into the body as \`path\`.
 - \`requestId\`, \`region\`: to find the request in the log.
 
 After \`deadline_exceeded\`, \`unavailable\` and \`internal\`, it is unknown whether a write took effect. After \`acks_incomplete\`, it did take effect. **Every other error means that this attempt wrote nothing**, although an earlier attempt may have. A batch has an outcome for each change.
 
-Over gRPC, the trailers \`atoll-error-code\`, \`atoll-retryable\` and \`retry-after\` have the essentials. The other properties are in the \`ErrorInfo\` and \`BadRequest\` of the \`google.rpc.Status\`, as far as they fit into 8 KiB. Treat an error without a code as \`unavailable\`: it comes from the gRPC library.
+Over gRPC, the trailers \`atoll-error-code\`, \`atoll-retryable\` and \`retry-after\` have the essentials. The other properties are in the \`ErrorInfo\` and \`BadRequest\` of the \`google.rpc.Status\`, up to a limit of 8 KiB. Treat an error without a code as \`unavailable\`: it comes from the gRPC library.
 
 <!-- Generated from libs/api/error-catalogue.ts. \`vitest -u\` updates it. -->
 `;

@@ -48,9 +48,7 @@ export class HostNameError extends Error {
     readonly hostname: string,
     readonly code: string,
   ) {
-    super(
-      `the host name ${hostname} does not resolve: ${reasons[code] ?? 'its lookup has failed'} (${code})`,
-    );
+    super(`the host name ${hostname} does not resolve: ${reasons[code] ?? 'its lookup failed'} (${code})`);
   }
 }
 
@@ -58,7 +56,7 @@ const unknownName = 'ENOTFOUND';
 const noAnswer = 'EAI_AGAIN';
 const reasons: Readonly<Record<string, string>> = {
   [unknownName]: 'it is not known',
-  [noAnswer]: 'its name server gives no answer',
+  [noAnswer]: 'its name server does not respond',
 };
 
 interface Host {

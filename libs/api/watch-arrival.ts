@@ -23,6 +23,6 @@ export function watchArrival(receivedBytes: () => number, onTooSlow: () => void)
 export function tooSlow(): OperatingError {
   return new OperatingError(
     'deadline_exceeded',
-    `The request did not arrive within ${requestReceiveMillisMax} ms, and has stopped or is too slow.`,
+    `The request did not arrive within ${requestReceiveMillisMax} ms. The upload has stalled or is too slow.`,
   );
 }

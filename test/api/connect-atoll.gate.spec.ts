@@ -170,7 +170,7 @@ describe('a session', () => {
       retryable: true,
       region: 'eu',
       message:
-        'it is unknown whether us executed the request. Retry it with the same idempotency key to find out. The last error came from eu: precondition_failed: the entity has another version in this region than If-Match names',
+        'it is unknown whether us executed the request. Retry it with the same idempotency key to find out. The last error came from eu: precondition_failed: the version of the entity in this region does not match If-Match',
     });
   });
 });

@@ -169,7 +169,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     const query = near('us')
       .session()
       .order.query('largest', { range: { from: 5 } as never });
-    await expect(query).rejects.toThrow("Unknown key 'from'. A range has gt, gte, lt or lte, or a prefix.");
+    await expect(query).rejects.toThrow("Unknown key 'from'. A range needs gt, gte, lt or lte, or a prefix.");
   });
 
   it('is rejected by the compiler, and by the region, if it does not fit the schema', async () => {

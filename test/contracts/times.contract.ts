@@ -252,6 +252,6 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
   it('rejects a bound for a status', async () => {
     // @ts-expect-error a status has no bounds
     const page = session.order.query('byTime', { filter: { state: { gte: 'paid' } } });
-    await expect(page).rejects.toThrow("The status 'state' has only eq and ne");
+    await expect(page).rejects.toThrow("The status 'state' supports only eq and ne");
   });
 }

@@ -155,6 +155,6 @@ it('a process that alone has lost its database closes its ports', async (context
   await pooler.stop();
   await expect
     .poll(() => readFileSync(pooled.logFile, 'utf8'))
-    .toMatch(/only other processes of the region reach[^]*does not respond yet/);
+    .toMatch(/only other processes of the region reach[^]*is not responding yet/);
   await expect(sendRequest(pooled.httpUrl, { method: 'GET', url: '/livez' })).rejects.toThrow();
 });

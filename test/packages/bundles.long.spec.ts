@@ -44,7 +44,7 @@ describe('the bundle of a region', () => {
     const { value: logged = '' } = await createInterface({ input: region.stderr })
       [Symbol.asyncIterator]()
       .next();
-    expect(logged).toContain('the database does not respond yet');
+    expect(logged).toContain('the database is not responding yet');
     const { stack } = JSON.parse(logged).error as { readonly stack: string };
     expect(stack).not.toContain('bundle');
     const [, file = '', line] = /^ +at .*?(libs\/\S+\.ts):(\d+)/m.exec(stack) ?? [];

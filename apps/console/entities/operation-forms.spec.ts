@@ -93,6 +93,8 @@ it.each(['1e999', '[1e-999]', '0.12345678901234567890123'])(
   'rejects %s, which would become another value',
   (text) => {
     const [form] = formsOf(lastWriterWins().policy.description);
-    expect(() => buildOperation('anything', form!, { key: '', text })).toThrow('cannot be kept exactly');
+    expect(() => buildOperation('anything', form!, { key: '', text })).toThrow(
+      'cannot be represented exactly',
+    );
   },
 );

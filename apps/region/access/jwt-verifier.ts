@@ -93,7 +93,7 @@ export class JwtVerifier {
     const claims = this.known.length > 0 ? claimsOf(token) : undefined;
     if (claims === undefined) return undefined;
     if (this.waitingRequests >= waitingRequestsMax)
-      throw new OperatingError('overloaded', 'Too many requests wait for the verification of their tokens.');
+      throw new OperatingError('overloaded', 'Too many requests are waiting for token verification.');
     this.waitingRequests += 1;
     const check = () => this.check(token, hash, claims).finally(() => this.pending.delete(hash));
     return getOrPut(this.pending, hash, check).finally(() => (this.waitingRequests -= 1));
@@ -112,7 +112,7 @@ export class JwtVerifier {
     const match = known.find(
       ({ entry }) => signers.includes(entry.issuer) && hasClaims(claims, entry.claims),
     );
-    if (match === undefined) throw rejection('no entry of the settings matches its claims');
+    if (match === undefined) throw rejection('no entry in the settings matches its claims');
     const caller = { ...match.caller, user: userOf(match.entry, claims), expiresMillis };
     const [oldest = ''] = this.verified.keys();
     if (this.verified.size >= cachedTokensMax) this.verified.delete(oldest);
@@ -146,7 +146,7 @@ export class JwtVerifier {
       );
     throw (
       verdicts.find((one) => one instanceof OperatingError) ??
-      rejection('no key of its issuer fits its signature')
+      rejection('no key of its issuer matches its signature')
     );
   }
 

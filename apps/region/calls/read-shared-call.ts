@@ -17,7 +17,7 @@ const headersOfRequest = ['authorization', 'atoll-expect-region', 'atoll-expect-
 export function checkSharedHeaders({ headers }: ApiRequest): void {
   const misplaced = headersOfCalls.find((name) => name in headers);
   if (misplaced !== undefined)
-    throw new OperatingError('invalid_request', `Give the header '${misplaced}' to each call that needs it.`);
+    throw new OperatingError('invalid_request', `Set the header '${misplaced}' on each call that needs it.`);
 }
 
 /**
@@ -31,10 +31,10 @@ export function checkSize({ path, query, headers, body }: SentCall): number {
   for (const strings of [path, query, headers])
     for (const name in strings) headBytes += name.length + (strings[name]?.length ?? 0);
   if (headBytes > headerBytesMax)
-    throw new OperatingError('too_large', `The headers may have ${headerBytesMax} bytes together.`);
+    throw new OperatingError('too_large', `The headers must not exceed ${headerBytesMax} bytes in total.`);
   const bodyBytes = Buffer.byteLength(body);
   if (bodyBytes > bodyBytesMax)
-    throw new OperatingError('too_large', `The body may have ${bodyBytesMax} bytes.`);
+    throw new OperatingError('too_large', `The body must not exceed ${bodyBytesMax} bytes.`);
   return headBytes + bodyBytes;
 }
 
@@ -48,7 +48,7 @@ export function readHeaders({ headers }: SentCall): ReadonlyMap<string, string> 
   for (const [sentName, value] of Object.entries(headers)) {
     const name = sentName.toLowerCase();
     if (headersOfRequest.includes(name))
-      throw new OperatingError('invalid_request', `Give the header '${name}' to the request, not to a call.`);
+      throw new OperatingError('invalid_request', `Set the header '${name}' on the request, not on a call.`);
     if (read.has(name)) throw new OperatingError('invalid_request', `The call repeats the header '${name}'.`);
     read.set(name, value.trim());
   }

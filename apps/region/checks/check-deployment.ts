@@ -195,7 +195,11 @@ function checkPeers(settings: Settings): Promise<readonly CheckedPeer[]> {
 function peerResults({ name, address, report }: CheckedPeer, hasStarted: boolean): readonly CheckResult[] {
   const problems = report.problems.map((one): DeploymentProblem =>
     report.kind === 'silent' && !hasStarted
-      ? { ...one, severity: 'warning', remedy: `nothing if ${name} has not started yet; else ${one.remedy}` }
+      ? {
+          ...one,
+          severity: 'warning',
+          remedy: `do nothing if ${name} has not started yet; otherwise ${one.remedy}`,
+        }
       : one,
   );
   return resultsOf(`region ${name}`, problems, `${address} responds, and both regions accept each other`);

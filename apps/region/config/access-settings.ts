@@ -65,7 +65,7 @@ const entry = z
       .string()
       .min(tokenLengthMin, `must have at least ${tokenLengthMin} characters`)
       .regex(/^[\x21-\x7e]+$/, 'must be printable ASCII without spaces')
-      .regex(/^(?!sha256:)|^sha256:[0-9a-f]{64}$/, 'must have 64 of 0-9 and a-f after sha256:')
+      .regex(/^(?!sha256:)|^sha256:[0-9a-f]{64}$/, 'must have 64 lowercase hexadecimal digits after sha256:')
       .optional(),
     issuer: text.optional(),
     claims: z
@@ -87,14 +87,14 @@ const entry = z
     // Without a claim, the entry would admit every account of the issuer.
     if (token === undefined && issuer !== undefined && claims && Object.keys(claims).length > 0)
       return { ...grant, issuer, claims, user };
-    context.addIssue('needs either a token, or an issuer with at least one of claims');
+    context.addIssue('needs either a token, or an issuer and at least one entry in claims');
     return z.NEVER;
   });
 
 export const tokenList = z.array(entry).refine((list) => {
   const tokens = list.flatMap((one) => ('token' in one ? [one.token] : []));
   return new Set(tokens).size === tokens.length;
-}, 'holds a token twice');
+}, 'contains the same token twice');
 
 /** Why no token can get this entry, if that is so. */
 export function whyNeverMatched(
@@ -102,7 +102,7 @@ export function whyNeverMatched(
   all: readonly AccessToken[],
   { issuer }: Issuer,
 ): string | undefined {
-  if ((entry.claims.iss ?? issuer) !== issuer) return 'its issuer has another iss';
+  if ((entry.claims.iss ?? issuer) !== issuer) return 'its claim iss differs from that of its issuer';
   const earlier = all
     .slice(0, all.indexOf(entry))
     .find((one) => 'issuer' in one && one.issuer === entry.issuer && hasClaims(entry.claims, one.claims));

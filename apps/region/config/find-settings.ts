@@ -78,7 +78,7 @@ async function readSettingsFile(file: string): Promise<Readonly<Record<string, u
   if (unknown === undefined) return { ...content };
   throw new SettingsError(
     'endpoints' in content
-      ? `${file} is the file for the commands of an operator; give the settings file of a region`
+      ? `${file} is the settings file of an operator; pass the settings file of a region instead`
       : `${unknown} (in ${file}): unknown setting; the settings are ${known.join(', ')}`,
   );
 }

@@ -31,7 +31,7 @@ export function heapBytesOf(
     );
   if (heapLimitBytes < heapBytesMin)
     throw new SettingsError(
-      `the heap of Node is limited to ${Math.floor(heapLimitBytes / mebibyte)} MiB, but a region needs at least ${least}; raise --max-old-space-size`,
+      `the Node heap is limited to ${Math.floor(heapLimitBytes / mebibyte)} MiB, but a region needs at least ${least}; raise --max-old-space-size`,
     );
   return Math.min(heapBytes, heapLimitBytes);
 }

@@ -42,7 +42,7 @@ export async function readCertificates(
   const chain = trustChain({ cert, ca });
   if (chain.length === 0)
     throw new SettingsError(
-      `${env}: ${paths.cert} is not signed by a CA in ${paths.ca}; each intermediate CA belongs into the first file, and the root CA into the second`,
+      `${env}: ${paths.cert} is not signed by a CA in ${paths.ca}; each intermediate CA belongs in the first file, and the root CA in the second`,
     );
   for (const one of chain) {
     const name = one === chain[0] ? paths.cert : `the CA of ${paths.cert}`;

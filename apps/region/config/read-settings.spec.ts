@@ -178,7 +178,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
       [{ tokensFile: '[a]' }, /must be the path of a file/],
       [{ regionFile: 'a' }, /^regionFile .*unknown setting/],
       [{ constructor: 'a' }, /^constructor .*unknown setting/],
-      [{ endpoints: '{}' }, /is the file for the commands of an operator/],
+      [{ endpoints: '{}' }, /is the settings file of an operator/],
       [{ http: 'hush: hush' }, /file\.yaml: is not valid YAML or JSON in line 5$/],
     ] as [Record<string, string | undefined>, RegExp][])(
       'are rejected in its notation: %j',
@@ -322,7 +322,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ],
     ['ATOLL_TOKENS', `[{ token: ${token}, role: read, name: a, types: }]`, /0\.types /],
     ['ATOLL_TOKENS', `[{ token: ${token}, role: read, name: a, claims: { sub: b } }]`, /either a token, or/],
-    ['ATOLL_TOKENS', '[{ issuer: b, claims: {}, role: read, name: a }]', /at least one of claims/],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: {}, role: read, name: a }]', /at least one entry in claims/],
     [
       'ATOLL_TOKENS',
       '[{ issuer: b, claims: { sub: c }, role: read, name: a }]',
@@ -345,7 +345,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
   });
 
   it.each([
-    ['{ iss: d }', 'its issuer has another iss'],
+    ['{ iss: d }', 'its claim iss differs from that of its issuer'],
     ['{ scope: write read, sub: ada }', "'first' before it matches all of its tokens"],
   ])('reject an entry with the claims %s, which never matches', async (claims, reason) => {
     const result = readSettings({

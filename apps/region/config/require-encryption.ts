@@ -19,7 +19,7 @@ export async function requireEncryption(settings: Settings): Promise<void> {
   const remedies = [
     !certificates && !hosts.every(isLoopback) && 'for clients and other regions, set ATOLL_TLS',
     plainClusters.length > 0 && `for the Kafka of ${plainClusters.join(', ')}, set ATOLL_KAFKA_TLS`,
-    !staysLocalOrEncrypted(settings.postgresUrl) && 'for Postgres, put sslmode=verify-full into its URL',
+    !staysLocalOrEncrypted(settings.postgresUrl) && 'for Postgres, add sslmode=verify-full to its URL',
   ].filter((remedy) => remedy !== false);
   if (remedies.length > 0)
     throw new SettingsError(

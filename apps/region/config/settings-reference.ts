@@ -44,7 +44,7 @@ When a queue is full, the process pauses replication or rejects requests with \`
 
 A process reads its settings files again every 10 seconds and on SIGHUP. New tokens, issuers, keys, passwords and certificates take effect at once. Other settings, and all environment variables, need a restart. If a file is invalid, the old secrets stay in use, and \`atoll status\` reports it.
 
-An open connection keeps its certificate and its login while it works. A process replaces a connection that is rejected, so a repair takes effect within seconds, on either side. Removing a CA does not close open connections: if its key was stolen, also restart the processes.
+An open connection keeps its certificate and its login while it works. A process replaces a connection that is rejected, so a fix takes effect within seconds, on either side. Removing a CA does not close open connections: if its key was stolen, also restart the processes.
 
 - **A password of Postgres or Kafka:** [create a second account](../operating/kubernetes.md#passwords-of-postgres-and-kafka), and write it to the settings. Disable the first account when no process uses it.
 - **A client's token:** add an entry with the same \`name\` and a new \`token\`, change the client, and remove the old entry.

@@ -31,7 +31,10 @@ const retentionHoursMax = 24 * 366;
 
 const regionName = z
   .string()
-  .regex(/^[a-z0-9][a-z0-9-]{0,31}$/, 'must be 1 to 32 of a-z, 0-9 and -, starting with a letter or digit');
+  .regex(
+    /^[a-z0-9][a-z0-9-]{0,31}$/,
+    'must be 1 to 32 characters from a-z, 0-9 and -, starting with a letter or digit',
+  );
 
 /** `us`, or `production/us` for a region of another deployment. */
 const clonedRegion = z.string().refine((text) => {
@@ -266,7 +269,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(addresses),
     description:
-      'Kafka brokers of all regions, including the local region, as reachable from here. A running process also uses the other brokers that these name',
+      'Kafka brokers of all regions, including the local region, as reachable from here. A running process also uses the other brokers that these brokers advertise',
   },
   kafkaTls: {
     env: 'ATOLL_KAFKA_TLS',
@@ -325,14 +328,14 @@ export const settingDefinitions = {
     example: '127.0.0.1:7410',
     schema: z.union([address, z.literal('none')]).optional(),
     description:
-      'HTTP address of this process for [clients that call the owner of a shard](../operating/load-balancers.md#the-client-library-calls-the-owner), never that of a load balancer. With `none`, all requests pass the load balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
+      'HTTP address of this process for [clients that call the owner of a shard](../operating/load-balancers.md#the-client-library-calls-the-owner), never that of a load balancer. With `none`, all requests go through the load balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
   },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',
     example: '5',
     schema: wholeNumber(0, 300).default(5),
     description:
-      'After SIGTERM, the process reports that it is not ready, but keeps serving for this time. It must be longer than [a load balancer](../operating/load-balancers.md) needs to notice that. The stop then takes up to 5 s more',
+      'After SIGTERM, the process reports that it is not ready, but keeps serving for this long. It must be longer than [a load balancer](../operating/load-balancers.md) needs to notice that. Stopping then takes up to 5 s more',
   },
   tls: {
     env: 'ATOLL_TLS',
@@ -354,7 +357,7 @@ export const settingDefinitions = {
     example: '/etc/atoll/atoll.config.js',
     schema: z.string().min(1),
     description: 'Path of the TypeScript or JavaScript module whose default export is `defineAtoll(…)`',
-    ifMissing: 'a region needs the schema of your entity types, and `atoll build` makes that file',
+    ifMissing: 'a region needs the schema of your entity types, and `atoll build` creates that file',
   },
   tokens: {
     env: 'ATOLL_TOKENS',

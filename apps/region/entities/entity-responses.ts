@@ -88,7 +88,10 @@ export function textDifferences(
   const type = types.get(entity.type);
   assert(type !== undefined, 'the type of an entity that was read is known');
   if (fields === undefined)
-    throw new OperatingError('level_not_available', 'A strong read has no texts. Read them at level quorum.');
+    throw new OperatingError(
+      'level_not_available',
+      'A strong read cannot return text documents. Read them at level quorum.',
+    );
   const rejection = (code: ErrorCode, name: string, detail: string): OperatingError =>
     new OperatingError(code, detail, { fields: [{ path: `/texts/${name}`, code, detail }] });
   const differences = Object.entries(stateVectors).map(([name, base64]) => {

@@ -17,7 +17,7 @@ export function readArrival(region: string, after: string): number {
   const [, from, arrival] = /^([^.]+)\.(\d{1,15})$/.exec(after) ?? [];
   if (from === undefined) throw rejection('invalid_request', 'It must be the `next` of a page.');
   if (from === region) return Number(arrival);
-  const detail = `This is a page of the list in region ${from}. Region ${region} has another order.`;
+  const detail = `This page comes from the list in region ${from}. Region ${region} uses a different order.`;
   throw rejection('page_of_other_region', detail, { regions: [from] });
 }
 

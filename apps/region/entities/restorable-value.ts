@@ -89,7 +89,7 @@ function restorableUnits(
   if (reserved !== 0)
     return { value, reason: `${excerpt(reserved)} units were reserved, and are not restored` };
   if (value === earlier.value) return { value };
-  return { value, reason: `it gets the ${excerpt(value)} units that the delete has removed` };
+  return { value, reason: `it gets the ${excerpt(value)} units that the delete removed` };
 }
 
 /**

@@ -45,7 +45,7 @@ export class OpenFeeds implements OnModuleDestroy {
     if (!this.shares.take(client))
       throw new OperatingError(
         'overloaded',
-        `The client '${client}' has reached its share of the change feeds that this process serves at a time. One client alone may have ${feedClientsMax}.`,
+        `The client '${client}' has reached its share of the change feeds that this process serves at a time. The limit for a single client is ${feedClientsMax}.`,
       );
     const version = after === undefined ? undefined : parseETag(after);
     const query = {

@@ -136,7 +136,7 @@ function failWhenStalled(feed: RunningFeed, fail: (error: OperatingError) => voi
   const timer = setInterval(() => {
     stalledMillis = feed.isStalled() ? stalledMillis + feedHeartbeatMillis : 0;
     if (stalledMillis < feedSilenceMillisMax) return;
-    const detail = 'This process does not reach its database. Resume the feed on a new connection.';
+    const detail = 'This process cannot reach its database. Resume the feed on a new connection.';
     fail(new OperatingError('unavailable', detail));
   }, feedHeartbeatMillis);
   return () => clearInterval(timer);

@@ -161,12 +161,16 @@ export class GrpcServer implements OnModuleDestroy {
       ...this.peerService,
       certificates: this.certificates,
       onUnauthenticated: (peer) =>
-        failures.record('peer', addressOfPeer(peer), 'the caller did not prove to be a configured region'),
+        failures.record(
+          'peer',
+          addressOfPeer(peer),
+          'the caller could not authenticate as a configured region',
+        ),
       onRejected: (reason) => telemetry.log('warn', 'rejected a call from a peer', { reason }),
       onForwarded: () => telemetry.count('forwarded_messages_total'),
       onFailed: (call, error) => {
         telemetry.count('unexpected_errors_total', { during: 'message' });
-        telemetry.log('error', 'an unexpected error: a call of another process ends', { call, error });
+        telemetry.log('error', 'an unexpected error ended a call from another process', { call, error });
       },
     };
   }

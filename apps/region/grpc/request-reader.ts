@@ -106,7 +106,10 @@ class BodyReader {
     const bytes = Buffer.from(text, 'utf8');
     this.bytes += bytes.length;
     if (this.bytes > this.bytesMax)
-      throw new OperatingError('too_large', `The JSON of this request may have ${this.bytesMax} bytes.`);
+      throw new OperatingError(
+        'too_large',
+        `The JSON of this request must not exceed ${this.bytesMax} bytes.`,
+      );
     try {
       return parseJsonBody(bytes, { depthMax: jsonDepthMax - depth, budget: this.budget });
     } catch (error) {

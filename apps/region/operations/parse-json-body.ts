@@ -40,21 +40,22 @@ export function parseJsonBody(
     depthMax,
     budget.left,
   );
-  if (depth > depthMax) throw new OperatingError('too_deep', `JSON may nest ${jsonDepthMax} levels deep.`);
+  if (depth > depthMax)
+    throw new OperatingError('too_deep', `JSON must not nest more than ${jsonDepthMax} levels deep.`);
   if (values > budget.left)
     throw new OperatingError(
       'too_large',
-      `The JSON of a request may contain ${jsonValuesMax} values: array elements and object properties, at all levels.`,
+      `The JSON of a request must not contain more than ${jsonValuesMax} values: array elements and object properties, at all levels.`,
     );
   if (topValues >= operationsMax)
     throw new OperatingError(
       'too_large',
-      `The JSON of a request may have ${operationsMax} properties at its top level.`,
+      `The JSON of a request must not have more than ${operationsMax} properties at its top level.`,
     );
   if (widest > jsonPropertiesMax)
     throw new OperatingError(
       'too_large',
-      `A JSON object may have ${jsonPropertiesMax} properties. Use a list, or divide it among several entities.`,
+      `A JSON object must not have more than ${jsonPropertiesMax} properties. Use a list, or divide it among several entities.`,
     );
   budget.left -= values;
   const text = decode(bytes);
@@ -231,7 +232,7 @@ function reportLossyNumbers(text: string, { errors }: Walk): void {
 }
 
 const badNumber =
-  'Integers must be within ±(2^53−1), and other numbers may have only digits that a 64-bit float keeps. Send longer ones as strings.';
+  'Integers must be within ±(2^53−1), and other numbers must fit a 64-bit float without losing digits. Send longer ones as strings.';
 const badText = 'The string contains U+0000 or a lone surrogate.';
 
 function fieldsError(errors: readonly FieldError[]): OperatingError {

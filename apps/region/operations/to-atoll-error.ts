@@ -17,6 +17,6 @@ export function toAtollError(thrown: unknown, report: ReportError): OperatingErr
     return new OperatingError('unavailable', 'The process that owns the shard is unreachable.');
   report(thrown);
   const detail =
-    thrown instanceof InvariantViolation ? 'An invariant does not hold.' : 'The log has the details.';
+    thrown instanceof InvariantViolation ? 'An invariant was violated.' : 'The log has the details.';
   return new OperatingError('internal', detail);
 }

@@ -80,7 +80,7 @@ async function openLog(
       if (!(error instanceof LogUnavailable) || Date.now() > deadline) throw error;
       const isBlocked = error instanceof MigrationBlocked;
       if (error.message !== logged)
-        log('warn', isBlocked ? 'a migration waits' : 'the database does not respond yet', { error });
+        log('warn', isBlocked ? 'a migration is waiting' : 'the database is not responding yet', { error });
       logged = error.message;
       await pause(isBlocked ? migrationRetryMillis : databaseRetryMillis);
     }

@@ -60,7 +60,7 @@ export class TypeViewUpdates {
       if (this.logged.has(view)) continue;
       this.logged.add(view);
       const message = isInUse
-        ? 'a SQL view is not updated yet: an open transaction reads it'
+        ? 'a SQL view is not updated yet: an open transaction is reading it'
         : 'a SQL view was not updated';
       this.telemetry.log('warn', message, { view, reason });
     }

@@ -10,11 +10,11 @@ type Step = UnfinishedOperationResponse['forward'][number];
 const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: string) => Texts>> = {
   'remove-region': (region) => ({
     summary: `The removal of ${region} has not finished`,
-    effect: `${region} stops when it reaches a region that has removed it, and nothing becomes stable. The way forward gives up the writes that only ${region} has.`,
+    effect: `${region} stops when it reaches a region that has removed it, and nothing becomes stable. Finishing the removal discards the writes that only ${region} has.`,
   }),
   'close-region': (region) => ({
     summary: `${region} is removed, and still in the settings`,
-    effect: `Reads count as stale, and no type can move to strong. If the database of ${region} has writes that the others do not have, it returns only with an empty one.`,
+    effect: `Reads count as stale, and no type can move to strong. If the database of ${region} has writes that the others do not have, it can return only with an empty database.`,
   }),
   'join-region': (region) => ({
     summary: `${region} has not finished joining`,
@@ -34,11 +34,11 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   deploy: (subject) => ({
     summary: `The releases of the regions differ in ${subject}`,
-    effect: 'The regions do not receive the events of each other.',
+    effect: "The regions do not receive each other's events.",
   }),
   upgrade: (version) => ({
     summary: `The upgrade to ${version} has not finished`,
-    effect: `Until its switch, a region writes only what the previous version of Atoll can read. Corrections that wait: ${awaitedCorrections.join('; ') || 'none'}.`,
+    effect: `Until its switch, a region writes only what the previous version of Atoll can read. Fixes that wait for the switch: ${awaitedCorrections.join('; ') || 'none'}.`,
   }),
 };
 
@@ -70,7 +70,7 @@ function describeStep(step: OperatorStep): Step {
     case 'take-out':
       return byHand(`take ${step.region} out of the settings of all regions`);
     case 'deploy':
-      return byHand(`give ${step.region} the release that all regions are to have`);
+      return byHand(`give ${step.region} the release that all regions should run`);
     case 'upgrade':
       return byHand(`replace the processes of ${step.region} that have the previous version`);
     case 'finish-upgrade':

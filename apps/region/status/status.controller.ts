@@ -25,7 +25,7 @@ const adviceFor = {
   fork: (origin: string) =>
     `${origin} has signed two different events with this number: it has written with a database that was restored or cloned. Stop the processes of ${origin}, and follow the runbook atoll-fork`,
   rejected: (_origin: string, here: string) =>
-    `${here} cannot store or apply this event, and the log names the reason: remove it, then restart the processes of ${here}`,
+    `${here} cannot store or apply this event, and the log shows the cause: fix that, then restart the processes of ${here}`,
   unreadable: (origin: string, here: string) =>
     `${here} cannot read this event: deploy the release of ${origin} in ${here} too, then restart the processes of ${here}`,
 } as const;
@@ -203,7 +203,7 @@ function describeFork(fork: Fork, here: string): string {
   const dot = formatDot(fork.dot, fork.shard);
   switch (fork.kind) {
     case 'other-event':
-      return `${here} has another event ${dot} than ${fork.region}`;
+      return `${here} and ${fork.region} have different events with the id ${dot}`;
     case 'applied-discarded':
       return `${here} has applied the strong write ${dot}, which the other regions have discarded`;
     case 'two-leaders':

@@ -4,12 +4,12 @@
 {{- end }}
 {{- range $name := list "postgresUrl" "tokens" "peerKeys" "signingKey" }}
 {{- if hasKey $settings $name }}
-{{- fail (printf "the secret %s would be in a ConfigMap: put it into a file of the Secret, and set %sFile: secrets/FILE" $name $name) }}
+{{- fail (printf "the secret %s would be in a ConfigMap: put it in a file of the Secret, and set %sFile: secrets/FILE" $name $name) }}
 {{- end }}
 {{- end }}
 {{- range $login := $settings.kafkaSasl }}
 {{- if hasKey $login "password" }}
-{{- fail "a password of kafkaSasl would be in a ConfigMap: put it into a file of the Secret, and set passwordFile: secrets/FILE" }}
+{{- fail "a password of kafkaSasl would be in a ConfigMap: put it in a file of the Secret, and set passwordFile: secrets/FILE" }}
 {{- end }}
 {{- end }}
 apiVersion: v1

@@ -93,7 +93,7 @@ export function createCallGuard(
 
 const noRules: ServiceRules = {
   accept: ({ path }) => {
-    throw new OperatingError('permission_denied', `No rule says who may call ${path}.`);
+    throw new OperatingError('permission_denied', `No access rule exists for ${path}.`);
   },
   statusOf: plainStatus,
 };
@@ -283,7 +283,7 @@ class MessagePrefixes {
   private checkPrefix(messageBytesMax: number): number {
     const bytes = this.prefix.readUInt32BE(1);
     if (bytes > messageBytesMax)
-      throw new OperatingError('too_large', `A request may have ${messageBytesMax} bytes.`);
+      throw new OperatingError('too_large', `A request must not exceed ${messageBytesMax} bytes.`);
     if (this.prefix[0] !== 0)
       throw new OperatingError(
         'invalid_request',

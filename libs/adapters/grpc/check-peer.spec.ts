@@ -123,7 +123,7 @@ it('tells another gRPC service from a port that is closed', async () => {
   await promisify(server.bindAsync.bind(server))(address, ServerCredentials.createInsecure());
   expect(await checkPeer(us, 'eu', address)).toMatchObject({
     kind: 'rejected',
-    problems: [{ problem: expect.stringContaining('not as a region of Atoll') }],
+    problems: [{ problem: expect.stringContaining('not as an Atoll region') }],
   });
 });
 

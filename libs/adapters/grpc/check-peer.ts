@@ -106,7 +106,7 @@ interface Cause {
 
 const otherPeerKeys: Cause = {
   problem:
-    'has other keys for session tokens, so a client cannot take its session from one region to the other',
+    'has different keys for session tokens, so a client cannot take its session from one region to the other',
   remedy: 'give all regions the same ATOLL_PEER_KEYS',
 };
 
@@ -142,7 +142,9 @@ function rejectionOf(
       problem: `runs a build that cannot read the calls of ${caller}: ${versions}`,
       remedy: installCompatible,
     };
-  const otherBuild = versions ? `. If all that is right, the builds sign calls differently: ${versions}` : '';
+  const otherBuild = versions
+    ? `. If all of that is correct, the builds sign calls differently: ${versions}`
+    : '';
   switch (code) {
     case status.UNAUTHENTICATED:
       return {
@@ -156,8 +158,8 @@ function rejectionOf(
       };
     case status.UNIMPLEMENTED:
       return {
-        problem: 'responds, but not as a region of Atoll',
-        remedy: `name the gRPC port of ${region} in ATOLL_PEERS, by default 7420`,
+        problem: 'responds, but not as an Atoll region',
+        remedy: `use the gRPC port of ${region} in ATOLL_PEERS, by default 7420`,
       };
     default:
       return undefined;
@@ -167,7 +169,7 @@ function rejectionOf(
 /** gRPC reports all failures of a connection as one status. A connection of its own shows the cause. */
 async function probe({ certificates }: Caller, region: string, address: string): Promise<Cause> {
   const found = await handshake(address, certificateNameOf(region), certificates);
-  const sameTls = `set ATOLL_TLS in all regions or in none, and name the gRPC port of ${region} in ATOLL_PEERS`;
+  const sameTls = `set ATOLL_TLS in all regions or in none, and use the gRPC port of ${region} in ATOLL_PEERS`;
   if (found.kind === 'unresolved')
     return {
       problem: `cannot be reached: ${found.reason}`,
@@ -181,14 +183,14 @@ async function probe({ certificates }: Caller, region: string, address: string):
   if (found.kind === 'tls' && found.distrust !== undefined)
     return {
       problem: `has a certificate that this region does not accept: ${found.distrust}`,
-      remedy: `${region} needs a valid certificate for ${certificateNameOf(region)}, of a CA in the file ca in ATOLL_TLS of this region. Check also that the address leads to ${region}`,
+      remedy: `${region} needs a valid certificate for ${certificateNameOf(region)}, signed by a CA in the file ca in ATOLL_TLS of this region. Also check that the address leads to ${region}`,
     };
   return {
     problem:
       found.kind === 'none'
         ? `cannot be reached: ${found.reason}`
         : 'accepts connections, but no process responds',
-    remedy: `check that ${region} runs, that ATOLL_PEERS names its gRPC port, and the firewalls between the regions`,
+    remedy: `check that ${region} runs, that ATOLL_PEERS has its gRPC port, and that no firewall blocks it`,
     isSilent: true,
   };
 }

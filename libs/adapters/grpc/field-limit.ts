@@ -67,7 +67,7 @@ class LimitedReader extends BufferReader {
     if (this.remainingReads-- === 0)
       throw new OperatingError(
         'too_large',
-        `A request may have ${this.fieldsMax} fields, at all levels of nesting.`,
+        `A request must not have more than ${this.fieldsMax} fields, at all levels of nesting.`,
       );
     return super.uint32();
   }

@@ -196,7 +196,11 @@ export class PeerEndpoint {
       stream.cancel();
     };
     // A load balancer answers the pings of the connection itself, also if the process behind it hangs.
-    const silence = setTimeout(cancel, pulseSilenceMillisMax, 'the process sends no pulse').unref();
+    const silence = setTimeout(
+      cancel,
+      pulseSilenceMillisMax,
+      'the process sends no keepalive messages',
+    ).unref();
     let index = 0;
     stream.on('data', (signed: Buffer) => {
       if (cause !== undefined) return;

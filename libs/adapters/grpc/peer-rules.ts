@@ -62,7 +62,10 @@ export function peerRules(options: PeerRulesOptions): ServiceRules {
       const call = calls.authenticate(path, metadata);
       if (typeof call === 'string') {
         if (call === 'unproven') onUnauthenticated?.(peer);
-        throw new OperatingError('unauthenticated', 'the caller did not prove to be a configured region');
+        throw new OperatingError(
+          'unauthenticated',
+          'the caller could not authenticate as a configured region',
+        );
       }
       const { caller } = call;
       const reject = (reason: string): never => {

@@ -162,7 +162,7 @@ describe('the stream to another process of the region', () => {
     vi.advanceTimersByTime(pulseSilenceMillisMax);
     expect(await failure).toMatchObject({
       name: 'PeerUnavailable',
-      message: expect.stringMatching(/no pulse/),
+      message: expect.stringMatching(/no keepalive messages/),
     });
     await served(send);
   });

@@ -70,9 +70,15 @@ export class ProcessStream {
       const { address } = this.options.endpoint;
       if (this.state.kind === 'ended') throw unavailable(address, this.state.cause);
       if (payload.byteLength > payloadBytesMax)
-        throw new OperatingError('too_large', `A forwarded request may have ${payloadBytesMax} bytes.`);
+        throw new OperatingError(
+          'too_large',
+          `A forwarded request must not exceed ${payloadBytesMax} bytes.`,
+        );
       if (this.waiting.size >= waitingRequestsMax || this.outbox.bytes >= unsentBytesMax)
-        throw new OperatingError('overloaded', 'Too many requests wait for the process that owns the shard.');
+        throw new OperatingError(
+          'overloaded',
+          'Too many requests are waiting for the process that owns the shard.',
+        );
       this.lastId += 1;
       this.waiting.set(this.lastId, { sentAtMillis: performance.now(), resolve, reject });
       this.outbox.add({ id: this.lastId, payload });

@@ -16,7 +16,7 @@ export function publicRules(): ServiceRules {
     accept: ({ connection }) => {
       const calls = callsOf.get(connection) ?? 0;
       if (calls >= publicCallsMax) {
-        const detail = `A connection may have ${publicCallsMax} calls without a token in progress.`;
+        const detail = `A connection must not exceed ${publicCallsMax} concurrent calls without a token.`;
         throw new OperatingError('overloaded', detail);
       }
       callsOf.set(connection, calls + 1);

@@ -83,7 +83,7 @@ export class ConnectionPool<Connection extends PooledConnection> {
     try {
       connection = this.create();
       await connection.open();
-      if (!connection.isOpen()) throw new Error('the broker has closed a new connection');
+      if (!connection.isOpen()) throw new Error('the broker closed a new connection');
       this.idle.push(connection);
     } catch (error) {
       if (connection) void closeAll([connection]);

@@ -20,7 +20,7 @@ export class ClosedDuringRequest extends Error {
   override readonly name = 'ClosedDuringRequest';
 
   constructor(address: string, cause: unknown) {
-    super(`${address} has closed the connection during a request`, { cause });
+    super(`${address} closed the connection during a request`, { cause });
   }
 }
 

@@ -17,7 +17,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['type', 'outcome', 'code'],
   },
   requests_rejected_total: {
-    help: 'Requests and commands answered `overloaded`, by the limit that was reached: requests, bytes of request bodies, commands, the delay before requests start, or calls that are waiting for other regions',
+    help: 'Requests and commands rejected as `overloaded`, by the limit that was reached: requests, bytes of request bodies, commands, the delay before requests start, or calls that are waiting for other regions',
     labels: ['reason'],
   },
   authentication_failures_total: {
@@ -88,7 +88,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['actor'],
   },
   conflicts_total: {
-    help: 'Applied events that became a side of a conflict. Regions can count different numbers',
+    help: 'Applied events that became a side of a conflict. The count can differ between regions',
     labels: ['type', 'policy'],
   },
   duplicate_events_total: {
@@ -134,11 +134,11 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   unexpected_errors_total: {
-    help: 'Bugs of Atoll: an unexpected error made one item of a batch fail (`command`, `event`, `task`, `replay`), or ended a call of another process (`message`). The log has the details',
+    help: 'Bugs in Atoll: an unexpected error made one item of a batch fail (`command`, `event`, `task`, `replay`), or ended a call from another process (`message`). The log has the details',
     labels: ['during'],
   },
   job_failures_total: {
-    help: 'Failed attempts of background jobs, such as `TTL`. Waiting for another region is no failure. `atoll status` shows a job that fails for a minute',
+    help: 'Failed attempts of background jobs, such as `TTL`. Waiting for another region is not a failure. `atoll status` shows a job that fails for a minute',
     labels: ['name'],
   },
   events_published_total: { help: 'Events acknowledged by a Kafka cluster', labels: ['to'] },
@@ -155,7 +155,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   forwarded_messages_total: {
-    help: 'Messages in which other processes of the region forwarded commands and requests to this process. One can have many',
+    help: 'Messages in which other processes of the region forwarded commands and requests to this process. One message can contain many',
     labels: [],
   },
   elections_won_total: { help: 'Strong shards of which this region became the leader', labels: [] },
@@ -227,23 +227,23 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
   },
   cache_bytes: { help: 'Memory of cached entities', labels: [] },
   verification_differences: {
-    help: 'Entities that the verifications of this region have found wrong, once for each region in which they are wrong',
+    help: 'Entities that the verifications of this region have found to be wrong, once for each region in which they are wrong',
     labels: ['cause'],
   },
   verification_progress_timestamp_seconds: {
-    help: 'Last step of the background verification in this process. It stands still if this run or the one before has skipped something',
+    help: 'Time of the last step of the background verification in this process. It does not advance if this run or the previous one skipped something',
     labels: [],
   },
   verification_complete_timestamp_seconds: {
-    help: 'End of the last complete verification that this region has made of all types; 0 before the first one',
+    help: 'End time of the last complete verification of all types by this region; 0 before the first one',
     labels: [],
   },
   deployment_problems: {
-    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log show each, with its remedy',
+    help: 'Problems with Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log show each, with its remedy',
     labels: ['subject', 'severity'],
   },
   open_snapshot_seconds: {
-    help: 'Age of the oldest snapshots in Postgres that have been open for more than a minute, counted from the start of this process at most. They slow each write',
+    help: 'Age of the oldest snapshots in Postgres that have been open for more than a minute, counted from the start of this process at most. They slow down every write',
     labels: ['kind', 'pid', 'role', 'application'],
   },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
@@ -288,7 +288,7 @@ const lagBuckets = [
 
 export const histograms: Readonly<Record<HistogramName, HistogramEntry>> = {
   command_millis: {
-    help: 'Time from the arrival of a command until its successful response, by the consistency with which it was decided: `eventual` or `strong`. Contains all waiting that the client asked for',
+    help: 'Time from the arrival of a command until its successful response, by the consistency with which it was decided: `eventual` or `strong`. Includes any waiting that the client asked for',
     labels: ['consistency'],
     buckets: lagBuckets,
   },

@@ -22,7 +22,7 @@ describe('a problem of the deployment', () => {
     telemetry.report('clock', []);
     expect(telemetry.problems()).toEqual([small]);
     expect(await telemetry.render()).not.toContain('subject="Postgres"');
-    expect(lines).toEqual(['error 9 s late', 'warn small', 'info a problem has ended']);
+    expect(lines).toEqual(['error 9 s late', 'warn small', 'info a problem is resolved']);
   });
 });
 

@@ -147,7 +147,7 @@ export async function pendingMigrations(
       );
     if (step && name !== recordedName(step))
       throw new DatabaseRejected(
-        `the database was created by another build, which stores data in another format (migration ${number} is '${name}' there and '${recordedName(step)}' here): start that build, save its data with atoll export, and load it with atoll import into new databases in all regions`,
+        `the database was created by another build, which stores data in a different format (migration ${number} is '${name}' there and '${recordedName(step)}' here): start that build, save its data with atoll export, and load it with atoll import into new databases in all regions`,
       );
   }
   if (rows.length > 0) await requireCompatibleProcesses(client);

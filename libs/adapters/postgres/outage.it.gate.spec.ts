@@ -290,7 +290,9 @@ describe('a server that was promoted', () => {
     await stack.start('eu', 'postgres');
     sql = await administer();
     try {
-      const remedy = expect.stringMatching(/is a standby.*lead to the primary/) as unknown;
+      const remedy = expect.stringMatching(
+        /is a standby.*point ATOLL_POSTGRES_URL at the primary/,
+      ) as unknown;
       await expect(open()).rejects.toMatchObject({ name: 'DatabaseRejected', message: remedy });
       await expect(running.database.read()).rejects.toMatchObject({
         name: 'LogUnavailable',

@@ -149,7 +149,7 @@ async function requireUnusedClone(client: ClientBase, { cloneOf }: RegionOptions
     );
   if (rows[0]?.is_used !== false)
     throw new DatabaseRejected(
-      `processes of region '${cloneOf}' have just used this database. If it is a clone, start again in a minute; else check ATOLL_POSTGRES_URL`,
+      `processes of region '${cloneOf}' have just used this database. If it is a clone, start again in a minute; otherwise check ATOLL_POSTGRES_URL`,
     );
 }
 

@@ -68,7 +68,7 @@ const publishedPage = z
     applied: z.boolean(),
     actor: z.string().meta({ description: 'The `actor` of the records' }),
     entities: z.number().int().meta({ description: 'Including deleted ones' }),
-    damaged: z.array(z.string()).meta({ description: 'Ids of further entities that need a repair first' }),
+    damaged: z.array(z.string()).meta({ description: 'Ids of other entities that need a repair first' }),
     next,
   })
   .meta({ id: 'PublishedPage' });
@@ -81,7 +81,7 @@ const repairRequest = z
       .array(z.string().max(200))
       .max(repairEventsMax)
       .default([])
-      .meta({ description: 'The events that a verification has named' }),
+      .meta({ description: 'The events that a verification reported' }),
     from: z
       .string()
       .min(1)
@@ -117,7 +117,7 @@ const joinRegionRequest = z
   .strictObject({
     notRestored: z.boolean().optional().meta({
       description:
-        'States that the database has all commits that it ever had. A region that waits for evidence of that continues under its identity',
+        'Confirms that the database has lost no commits. A region that waits for evidence of that continues under its identity',
     }),
     dryRun,
   })
@@ -141,7 +141,7 @@ const eraseRequest = z
     reason: sentNote
       .refine((reason) => reason.trim() !== '', 'Give a reason.')
       .meta({
-        description: 'It stays in the history, so it must have no personal data',
+        description: 'It stays in the history, so it must not contain personal data',
         example: 'ticket 17',
       }),
     dryRun,
@@ -255,7 +255,7 @@ const escrowOperation = z
     next: z
       .string()
       .nullable()
-      .meta({ description: 'Send it as `after` until it is null, also if the page has no counters' }),
+      .meta({ description: 'Send it as `after` until it is null, even if the page has no counters' }),
     counters: z.array(
       z.strictObject({
         type: z.string(),
@@ -318,7 +318,7 @@ const upgrade = z
     doneIn: z.array(z.string()).meta({ description: 'Regions that write in this version' }),
     pendingIn: z
       .array(z.string())
-      .meta({ description: 'The other regions. After the switch of one region, they follow by themselves' }),
+      .meta({ description: 'The other regions. After the switch of one region, they follow automatically' }),
   })
   .meta({ id: 'Upgrade' });
 
@@ -439,7 +439,7 @@ export const clusterOperations = {
     route: 'POST /v1/admin/types/:type/publish',
     tag: 'admin',
     summary:
-      'Publish the present state of a page of entities in this region; a dry run unless `dryRun` is false',
+      'Publish the current state of a page of entities in this region; a dry run unless `dryRun` is false',
     role: 'admin',
     permission: 'none',
     path: typePath,
@@ -479,7 +479,7 @@ export const clusterOperations = {
   Repair: {
     route: 'POST /v1/admin/repair',
     tag: 'admin',
-    summary: 'Repair in this region what a verification has found; a dry run unless `dryRun` is false',
+    summary: 'Repair the damage that a verification found in this region; a dry run unless `dryRun` is false',
     role: 'admin',
     permission: 'none',
     body: repairRequest,

@@ -133,5 +133,5 @@ const problemProperties = {
 /** Some codes have further properties. The type names only those that all problems have. */
 export const problem: z.ZodObject<typeof problemProperties> = z.looseObject(problemProperties).meta({
   id: 'Problem',
-  description: 'RFC 9457. Programs decide by `code`; docs/reference/errors.md explains each code.',
+  description: 'RFC 9457. Programs should branch on `code`; docs/reference/errors.md explains each code.',
 });

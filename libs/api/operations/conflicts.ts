@@ -85,7 +85,7 @@ const conflict = z
       .string()
       .meta({ description: 'The merge policy of the field; for `*`, the delete rule of the type' }),
     decision,
-    sides: z.array(side).meta({ description: 'The kept ones first' }),
+    sides: z.array(side).meta({ description: 'The kept writes come first' }),
     metBy: dot
       .nullable()
       .meta({ description: 'The later write that met the conflict; null while it is open' }),
@@ -112,7 +112,7 @@ const conflicts = z
     next,
     region,
   })
-  .meta({ id: 'Conflicts', description: 'By entity. A page can be empty although further pages follow' });
+  .meta({ id: 'Conflicts', description: 'By entity. A page can be empty even if more pages follow' });
 
 const conflictSummary = z
   .strictObject({
@@ -126,7 +126,7 @@ const conflictSummary = z
           .number()
           .int()
           .meta({
-            description: `The entities of these conflicts. Counting stops at ${summarizedEntitiesMax} entities of a type`,
+            description: `The number of entities with these conflicts. Counting stops at ${summarizedEntitiesMax} entities of a type`,
           }),
       }),
     ),
@@ -134,7 +134,8 @@ const conflictSummary = z
   })
   .meta({
     id: 'ConflictSummary',
-    description: 'Open conflicts of each declared field that has some, most entities first',
+    description:
+      'Open conflicts of each declared field that has any, sorted by number of entities, highest first',
   });
 
 /** Reads of conflicts. A write resolves them. */

@@ -19,7 +19,7 @@ const routes = z
       .meta({ description: 'Equal to the header Atoll-Routes while `processes` is current' }),
     shards: z.number().int(),
     partitionKeys: z.record(z.string(), z.string()).meta({
-      description: 'By type with a partition key: the text before which the key of an id ends',
+      description: 'For each type with a partition key: the separator that ends the key within an id',
     }),
     processes: z
       .array(
@@ -30,7 +30,7 @@ const routes = z
         }),
       )
       .readonly()
-      .meta({ description: 'Empty if the region has one process, or names no addresses' }),
+      .meta({ description: 'Empty if the region has one process, or advertises no addresses' }),
   })
   .meta({ id: 'Routes' });
 
@@ -44,7 +44,7 @@ const entityTypes = z
         onDelete: z.string(),
         consistency: z
           .string()
-          .meta({ description: 'As declared; `GET /v1/admin/types` has the present one' }),
+          .meta({ description: 'As declared; `GET /v1/admin/types` has the current one' }),
         partitionBy: z.strictObject({ idBefore: z.string() }).optional(),
         published: z.boolean().optional().meta({
           description: 'True if this process publishes the changes to a public topic; otherwise absent',

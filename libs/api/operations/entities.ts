@@ -37,12 +37,14 @@ const selectedFieldsMax = 256;
 
 export const fieldNames = z.array(text(fieldNameLengthMax)).max(selectedFieldsMax);
 
-const select = fieldNames.optional().meta({ description: 'The fields that each value has. Default: all' });
+const select = fieldNames
+  .optional()
+  .meta({ description: 'The fields to include in each value. Default: all' });
 
 const selectParameter = text(selectedFieldsMax * (fieldNameLengthMax + 1))
   .refine(isWellFormed, badText)
   .optional()
-  .meta({ description: 'The fields that each value has, separated by commas. Default: all' });
+  .meta({ description: 'The fields to include in each value, separated by commas. Default: all' });
 
 const getManyRequest = z
   .strictObject({
@@ -53,7 +55,7 @@ const getManyRequest = z
       .optional()
       .meta({
         description:
-          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The answer has what the client is missing',
+          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The response contains what the client is missing',
         example: { body: '' },
       }),
   })
@@ -81,7 +83,7 @@ const bound = z
 const bounds = { gt: bound, gte: bound, lt: bound, lte: bound };
 const keyRange = z.strictObject(
   { ...bounds, prefix: z.string().optional() },
-  { error: 'A range has gt, gte, lt or lte, or a prefix.' },
+  { error: 'A range needs gt, gte, lt or lte, or a prefix.' },
 );
 
 const condition = z.union(
@@ -120,11 +122,11 @@ const queryRequest = z
       .refine((lists) => Object.keys(lists).length === 1, 'It must have exactly one field.')
       .optional()
       .meta({
-        description: `For one field in \`by\`, in place of \`where\`: up to ${inValuesMax} values, of which an entity has any`,
+        description: `For one field in \`by\`, instead of \`where\`: up to ${inValuesMax} values. An entity matches if it has any of them`,
       }),
     range: keyRange.optional().meta({
       description:
-        'Bounds for the field `orderBy` of the index. They have one JSON type, and match only values of it. Or only a `prefix`, for strings',
+        'Bounds for the field `orderBy` of the index. They must have the same JSON type, and match only values of that type. For strings, you can give a `prefix` instead',
     }),
     filter: z
       .record(text(fieldNameLengthMax), condition)
@@ -191,8 +193,8 @@ const pointInTimeQuery = z
 
 const changedRequest = z
   .strictObject({
-    since: zonedTime.meta({ description: 'The first moment of the period' }),
-    until: zonedTime.optional().meta({ description: 'Its last moment. Default: no end' }),
+    since: zonedTime.meta({ description: 'The start of the period' }),
+    until: zonedTime.optional().meta({ description: 'The end of the period, inclusive. Default: no end' }),
     caller: text(callerLengthMax).min(1).optional().meta({
       description:
         'Name of an access token. Default: for each entity, the one that changed it first in the period',
@@ -254,11 +256,13 @@ export const listed = entity
           update: z
             .string()
             .meta({ description: 'What the client is missing: a Yjs update (version 1), as base64' }),
-          stateVector: z.string().meta({ description: 'Of the text in this region, as base64' }),
+          stateVector: z
+            .string()
+            .meta({ description: 'The state vector of the text in this region, as base64' }),
         }),
       )
       .optional()
-      .meta({ description: 'The text fields that the request named, also of a deleted entity' }),
+      .meta({ description: 'The text fields that the request named, even if the entity is deleted' }),
   })
   .meta({ id: 'ListedEntity' });
 
@@ -289,7 +293,7 @@ const queryPage = entities
       .int()
       .optional()
       .meta({
-        description: `Only on request: the entities of all pages. ${countedEntitiesMax} means at least so many`,
+        description: `Only on request: the number of entities on all pages. ${countedEntitiesMax} means at least this many`,
       }),
     counts: z
       .array(
@@ -303,14 +307,16 @@ const queryPage = entities
       )
       .optional()
       .meta({
-        description: 'Only with `in` and `count`: the entities of each value, in the order of the request',
+        description:
+          'Only with `in` and `count`: the number of entities for each value, in the order of the request',
       }),
     positions: z.array(z.string()).optional().meta({
       description:
-        'Only on request: for each entity, the `after` that continues behind it. Positions and `next` compare as strings in the ascending order of the index, whatever the values of `in` are',
+        'Only on request: for each entity, the `after` that continues with the next entity. Positions and `next` compare as strings in the ascending order of the index, whatever the values of `in` are',
     }),
     scanned: z.number().int().optional().meta({
-      description: 'Only with `filter`: the entities that the page has passed, whether they matched or not',
+      description:
+        'Only with `filter`: the number of entities that the page has scanned, whether they matched or not',
     }),
     normalized: z
       .strictObject({
@@ -366,7 +372,7 @@ const history = z
           user: z
             .string()
             .nullable()
-            .meta({ description: 'For whom the caller has acted: from its JWT, or from Atoll-User' }),
+            .meta({ description: 'The user for whom the caller acted: from its JWT, or from Atoll-User' }),
           note,
           event: domainEvent.optional(),
           metadata: metadata.optional(),
@@ -415,7 +421,7 @@ const changedEntities = z
           }),
           left: z
             .array(z.strictObject({ field: z.string(), reason: z.string() }).meta({ id: 'LeftField' }))
-            .meta({ description: 'The fields to which `restorable` does not give their earlier value' }),
+            .meta({ description: 'The fields whose earlier value `restorable` does not restore' }),
           later: changeStamp.nullable().meta({
             description:
               'The last change by another caller after `first`, or by any caller after the period. A change of `atoll undo` counts only if it has reverted a change before `first`, or if it is `first` and the period has no end',
@@ -432,7 +438,7 @@ const changedEntities = z
   })
   .meta({
     id: 'ChangedEntities',
-    description: 'In id order. A page can be empty although further ones follow',
+    description: 'In id order. A page can be empty even if more pages follow',
   });
 
 const readErrors: readonly ErrorCode[] = [

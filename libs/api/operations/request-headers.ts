@@ -9,7 +9,7 @@ export const requestHeaders = {
   },
   'Idempotency-Numbers': {
     description:
-      'The place of the write among the writes of one request to your service: 22 characters of base64url that identify that request, a colon, and a number. A batch has one number for each change, separated by commas, and empty for a change without one. If another write has the number, this one fails with `mutation_reused`, and `holder` names the other write',
+      'The position of the write among the writes of one request to your service: 22 characters of base64url that identify that request, a colon, and a number. A batch has one number for each change, separated by commas, and empty for a change without one. If another write has the number, this one fails with `mutation_reused`, and `holder` names the other write',
     example: '3q2-7wAAQACAAAAAAAAAAA:1',
   },
   'Atoll-Session': {
@@ -32,11 +32,11 @@ export const requestHeaders = {
   },
   'If-Match': {
     description:
-      'The write fails unless the entity has this ETag or one of a list, or with `*` unless it exists: in this region for eventual types, and at the leader for strong types',
+      'The write fails unless the entity has one of these ETags. With `*`, it fails unless the entity exists. This region checks eventual types, and the leader checks strong types',
   },
   'If-None-Match': {
     description:
-      'In a write, only `*`: it fails if the entity exists. In a read: the response is 304 without a body if it would have this ETag of an earlier read',
+      'In a write, only `*`: it fails if the entity exists. In a read: the response is 304 without a body if its ETag would equal this one from an earlier read',
     example: '*',
   },
   'Atoll-Conditions': {
@@ -50,7 +50,7 @@ export const requestHeaders = {
   },
   Prefer: {
     description:
-      'With `omit-repeated-values`, the feed can send an event `repeat` in place of `change`. It has no `value`: take that of the last `change` of the entity on this connection. The `change` events after that one have fewer than 4,194,304 UTF-16 code units of data together',
+      'With `omit-repeated-values`, the feed can send a `repeat` event instead of `change`. It has no `value`: take that of the last `change` of the entity on this connection. The `change` events after that one have fewer than 4,194,304 UTF-16 code units of data in total',
     example: 'omit-repeated-values',
   },
   'Last-Event-ID': { description: 'Like `after`, which it replaces; browsers send it when they reconnect' },

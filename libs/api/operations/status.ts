@@ -10,7 +10,7 @@ const verifyRequest = z
     type: typeName.optional(),
     id: entityId.optional(),
     deep: z.boolean().default(false).meta({ description: 'Also check every event, and replay every entity' }),
-    after: z.string().max(32_768).optional().meta({ description: '`next` of the step before' }),
+    after: z.string().max(32_768).optional().meta({ description: '`next` of the previous step' }),
   })
   .meta({ id: 'VerifyRequest' });
 
@@ -65,12 +65,14 @@ const unfinishedOperation = z.strictObject({
     .boolean()
     .meta({ description: 'True if clients are affected, or nothing becomes stable, until it ends' }),
   doneIn: z.array(z.string()).meta({ description: 'Regions that are known to have done their part' }),
-  pendingIn: z.array(z.string()).meta({ description: 'Regions that have not, or that do not respond' }),
+  pendingIn: z
+    .array(z.string())
+    .meta({ description: 'Regions that have not done their part, or that do not respond' }),
   pendingShards: z
     .array(z.number().int())
     .meta({ description: 'Shards of this region in which it has not ended' }),
   forward: operatorSteps.meta({
-    description: 'The steps that finish it. Empty: the regions finish it by themselves',
+    description: 'The steps that finish it. Empty: the regions finish it automatically',
   }),
   back: operatorSteps.meta({ description: 'The steps that undo it. Empty: there is no safe way back' }),
 });
@@ -102,7 +104,7 @@ const topology = z
     owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),
     servedShards: z.number().int().meta({
       description:
-        'Shards whose owner responds, in all processes. Unless these are all, counts of events are unknown',
+        'Shards whose owner responds, in all processes. If any shard is missing, event counts are unknown',
     }),
     processes: z
       .array(
@@ -115,7 +117,7 @@ const topology = z
             .meta({ description: 'The version of Atoll; null if it does not respond' }),
           state: z.enum(['running', 'silent', 'lost']).meta({
             description:
-              '`silent`: it renews its leases, and does not respond at its address; `lost`: it has ended without a stop in the last hour, and no process has started since',
+              '`silent`: it renews its leases, and does not respond at its address; `lost`: it exited without a clean shutdown in the last hour, and no process has started since',
           }),
           owned: z.array(z.number().int()),
           problem: z
@@ -170,14 +172,14 @@ const topology = z
       )
       .meta({
         description:
-          'Streams of other regions of which this region stores nothing more: two different events have the same number (`fork`), the event cannot be stored or applied (`rejected`), or nothing of it can be read (`unreadable`)',
+          'Streams from other regions that this region has stopped storing: two different events have the same number (`fork`), the event cannot be stored or applied (`rejected`), or it cannot be read at all (`unreadable`)',
       }),
     problems: z
       .array(
         z.strictObject({
           subject: z
             .string()
-            .meta({ description: 'What has the problem, such as `Postgres` or `Kafka of eu`' }),
+            .meta({ description: 'The component that has the problem, such as `Postgres` or `Kafka of eu`' }),
           severity: z.enum(['error', 'warning']).meta({
             description:
               '`error`: something does not work, or data is at risk; `warning`: everything works for now',
@@ -186,10 +188,10 @@ const topology = z
           remedy: z.string(),
         }),
       )
-      .meta({ description: 'Problems of the deployment that an operator has to fix' }),
+      .meta({ description: 'Problems with the deployment that an operator has to fix' }),
     operations: z.array(unfinishedOperation).meta({
       description:
-        'Operations of several regions or shards that have begun and not ended, as far as this region can know',
+        'Operations of several regions or shards that have begun and not ended, as far as this region knows',
     }),
     indexes: z
       .array(
@@ -197,7 +199,7 @@ const topology = z
           type: z.string(),
           name: z.string(),
           ready: z.boolean(),
-          done: z.number().int().meta({ description: 'Entities that the build has passed' }),
+          done: z.number().int().meta({ description: 'Entities that the build has processed' }),
           total: z.number().int().meta({ description: 'Entities of the type when the build began' }),
         }),
       )
@@ -208,7 +210,9 @@ const topology = z
     outbox: z
       .strictObject({
         records: z.number().int().meta({ description: 'Counted up to 100,000' }),
-        ageMillis: z.number().meta({ description: 'Of the oldest record; 0 without one' }),
+        ageMillis: z
+          .number()
+          .meta({ description: 'Age of the oldest unsent record, or 0 if the outbox is empty' }),
       })
       .nullable()
       .meta({
@@ -219,7 +223,7 @@ const topology = z
         z.strictObject({
           type: z.string(),
           id: z.string(),
-          bytes: z.number().int().meta({ description: 'Of its stored state. The limit is 1 MiB' }),
+          bytes: z.number().int().meta({ description: 'Size of its stored state. The limit is 1 MiB' }),
           batchesPerMinute: z
             .number()
             .int()
@@ -276,7 +280,7 @@ const links = z
         }),
         blockedStreams: z.number().int().meta({
           description:
-            'Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. `stoppedStreams` of the topology names them',
+            'Streams of the other region, one per shard, that this region has stopped storing until an operator acts. `stoppedStreams` of the topology lists them',
         }),
         behindHere: eventCount(
           'Events that the other region stores and this region does not, by recent heartbeats',
@@ -325,7 +329,7 @@ const quarantine = z
         waitsFor: z.string().nullable(),
         reason: z.string().nullable().meta({
           description:
-            'Such as `unknown_policy`: deploy a later version of Atoll. `other_options`: the regions declare the type with another `onDelete`, `consistency` or `partitionBy`. `catalog_full`: too many undeclared types or fields',
+            'Such as `unknown_policy`: deploy a later version of Atoll. `other_options`: the regions declare the type with a different `onDelete`, `consistency` or `partitionBy`. `catalog_full`: too many undeclared types or fields',
         }),
       }),
     ),
@@ -403,7 +407,7 @@ const verification = z
           event: z.string().nullable().meta({ description: 'The missing or damaged event' }),
         }),
       )
-      .meta({ description: 'An entity is named again in a region only with a damaged event' }),
+      .meta({ description: 'An entity is listed again for the same region only if it has a damaged event' }),
     skipped: z.array(z.string()).meta({ description: 'What was not compared, and why' }),
     progress: z
       .strictObject({
@@ -430,8 +434,8 @@ const lastVerification = z
         findings: z.number().int(),
       })
       .nullable()
-      .meta({ description: 'The last verification of all types that this region has made' }),
-    completeAt: z.string().nullable().meta({ description: 'The end of the last complete one' }),
+      .meta({ description: 'The last verification of all types by this region' }),
+    completeAt: z.string().nullable().meta({ description: 'The end time of the last complete verification' }),
   })
   .meta({ id: 'LastVerification' });
 
@@ -455,7 +459,9 @@ const erasures = z
             'The text that the region of the erasure has signed. It and `reason` are null if the token may not read the type',
         }),
         signature: z.string().meta({ description: 'Ed25519, as base64url' }),
-        signed: z.boolean().meta({ description: 'Whether the signature fits a present key of that region' }),
+        signed: z
+          .boolean()
+          .meta({ description: 'Whether the signature matches a current key of that region' }),
       }),
     ),
   })
@@ -518,7 +524,7 @@ export const statusOperations = {
   GetVerification: {
     route: 'GET /v1/admin/verification',
     tag: 'admin',
-    summary: 'The last verification of all types that this region has made',
+    summary: 'The last verification of all types by this region',
     role: 'observe',
     permission: 'none',
     response: lastVerification,

@@ -42,7 +42,7 @@ const sentVersion = z
   .meta({ description: 'The ETag of a read or write, with or without its quotes', example: 'ZXV-MSAz' });
 
 const missingField =
-  "Missing. A change has operations, such as { field: 'title', op: 'set', value: 'Plan' }.";
+  "Missing. A change needs operations, such as { field: 'title', op: 'set', value: 'Plan' }.";
 
 const fieldOperation = z.looseObject({ field: text(256, missingField).min(1), op: text(64).min(1) }).meta({
   id: 'Operation',
@@ -62,9 +62,12 @@ const annotations = {
   }),
   metadata: z
     .record(annotationName, text(metadataValueLengthMax))
-    .refine((sent) => Object.keys(sent).length <= metadataKeysMax, `It has at most ${metadataKeysMax} keys.`)
+    .refine(
+      (sent) => Object.keys(sent).length <= metadataKeysMax,
+      `It must not have more than ${metadataKeysMax} keys.`,
+    )
     .optional()
-    .meta({ description: 'Strings such as a correlation id. A retry can have other metadata' }),
+    .meta({ description: 'Strings such as a correlation id. A retry can have different metadata' }),
 };
 
 const restoring = z.boolean().optional().meta({
@@ -113,14 +116,18 @@ const batchChange = z
     operations: z.array(fieldOperation).max(operationsMax).default([]),
     observed: sentVersion.optional(),
     restoring,
-    ifMatch: sentVersion.optional().meta({ description: 'As the header If-Match' }),
+    ifMatch: sentVersion.optional().meta({ description: 'Same as the header If-Match' }),
     ifNoneMatch: z.literal('*').optional().meta({ description: 'The entity must not exist' }),
     mutationId: z
       .string()
       .max(mutationIdLengthMax)
       .optional()
-      .meta({ description: 'As the header Idempotency-Key' }),
-    session: z.string().max(sessionLengthMax).optional().meta({ description: 'As the header Atoll-Session' }),
+      .meta({ description: 'Same as the header Idempotency-Key' }),
+    session: z
+      .string()
+      .max(sessionLengthMax)
+      .optional()
+      .meta({ description: 'Same as the header Atoll-Session' }),
     note: sentNote.optional(),
     ...annotations,
   })
@@ -132,12 +139,12 @@ const batchRequest = z
 
 const transactionChange = batchChange
   .omit({ mutationId: true, session: true, note: true })
-  .extend({ conditions: json.optional().meta({ description: 'As the header Atoll-Conditions' }) })
+  .extend({ conditions: json.optional().meta({ description: 'Same as the header Atoll-Conditions' }) })
   .meta({ id: 'TransactionChange', description: 'Part of an atomic change that concerns one entity' });
 
 const transactionRead = z
   .strictObject({ type: typeName, id: entityId, version: sentVersion })
-  .meta({ id: 'TransactionRead', description: 'A read at level `strong`, also of an absent entity' });
+  .meta({ id: 'TransactionRead', description: 'A read at level `strong`, even of an absent entity' });
 
 const transactionRun = z
   .strictObject({
@@ -147,7 +154,10 @@ const transactionRun = z
     }),
     result: z
       .string()
-      .refine((sent) => Buffer.byteLength(sent) <= resultBytesMax, `It has at most ${resultBytesMax} bytes.`)
+      .refine(
+        (sent) => Buffer.byteLength(sent) <= resultBytesMax,
+        `It must not exceed ${resultBytesMax} bytes.`,
+      )
       .meta({ description: 'It is stored with the changes. Only a retry of the same caller gets it' }),
   })
   .meta({
@@ -174,7 +184,8 @@ const transactionRequest = z
 
 const dryRunChange = transactionChange.omit({ type: true, id: true }).meta({
   id: 'DryRunChange',
-  description: 'It follows the earlier changes of its entity. Without `observed`, it has observed them',
+  description:
+    'It follows the earlier changes of its entity. Without `observed`, it counts as having observed them',
 });
 
 const dryRunEntity = z
@@ -189,7 +200,7 @@ const dryRunRequest = z
       .max(batchChangesMax)
       .refine(
         (entities) => entities.reduce((sum, { changes }) => sum + changes.length, 0) <= batchChangesMax,
-        `A dry run has at most ${batchChangesMax} changes.`,
+        `A dry run must not have more than ${batchChangesMax} changes.`,
       ),
   })
   .meta({ id: 'DryRunRequest', description: 'Each item starts from the stored state of its entity' });
@@ -408,7 +419,7 @@ export const writeOperations = {
   Transact: {
     route: 'POST /v1/transactions',
     tag: 'entities',
-    summary: 'Change several strong entities that share a partition key atomically',
+    summary: 'Atomically change several strong entities that share a partition key',
     role: 'write',
     permission: { needs: 'write', on: 'changes' },
     body: transactionRequest,

@@ -80,7 +80,7 @@ export function changeVoters(known: Memberships, change: VoterChange): Membershi
 
 function requirePossibleLeader(next: Membership): MembershipChange {
   if (next.voters.some((region) => mayLead(next, region))) return { kind: 'changed', next };
-  return { kind: 'rejected', reason: 'no voter that can lead would remain' };
+  return { kind: 'rejected', reason: 'no remaining voter could lead a shard' };
 }
 
 /** Whether the voters that satisfy `has` are a majority. */

@@ -23,7 +23,7 @@ export function hasExactNumbers(json: Json): boolean {
 export function parseExactly(text: string): Json {
   const json = parseJson(text) as Json;
   if (hasExactNumbers(json) && lossyNumbers(text).next().done === true) return json;
-  throw new RangeError('A number cannot be kept exactly. Enter it as a string.');
+  throw new RangeError('A number cannot be represented exactly. Enter it as a string.');
 }
 
 interface Level {

@@ -119,9 +119,9 @@ export interface BootstrapStatus {
 export function describeBootstrap({ progress, problem, isStalled }: BootstrapStatus): string {
   const source = progress?.source === undefined ? 'another region' : regionOf(progress.source);
   const sentences = [
-    `This region bootstraps its database from ${source}, because other regions have compacted events that it is missing.`,
+    `This region is bootstrapping its database from ${source}, because other regions have compacted events that it is missing.`,
     ...(progress?.source === undefined ? [] : [describeProgress(progress)]),
-    ...(problem === undefined ? [] : [`The last step has failed, and is retried: ${problem}.`]),
+    ...(problem === undefined ? [] : [`The last step failed, and will be retried: ${problem}.`]),
     ...(!isStalled || progress?.source === undefined
       ? []
       : [

@@ -330,7 +330,7 @@ export function whyNotServing(
   if (state.name === 'serving') return undefined;
   const properties = { ...standingOf(state, progress) };
   if (state.name === 'stopped') {
-    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a further deployment, such as staging or the test of a backup, start it anew with its own ATOLL_DEPLOYMENT. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
+    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a separate deployment, such as staging or a backup test, recreate it with its own ATOLL_DEPLOYMENT. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
     return new OperatingError('database_replaced', detail, { properties });
   }
   if (state.name === 'bootstrapping')
@@ -342,16 +342,16 @@ export function whyNotServing(
 function describeCheck(region: string, state: RegionState): string {
   const checks = `Region '${region}' is checking that its database is complete.`;
   if (typeof state.check === 'object' && state.check.foreignHeartbeats === 'arriving')
-    return `Region '${region}' has a new database, and waits because another deployment with the same name uses its Kafka: heartbeats keep arriving that no key in ATOLL_PUBLIC_KEYS verifies. Its writes would reach the consumers of that deployment. Give this deployment its own ATOLL_DEPLOYMENT and an empty database, or correct ATOLL_KAFKA. If both are right, stop the other deployment, or run: atoll region join ${region} --apply`;
+    return `Region '${region}' has a new database, and waits because another deployment with the same name uses its Kafka: heartbeats keep arriving that no key in ATOLL_PUBLIC_KEYS verifies. Its writes would reach the consumers of that deployment. Give this deployment its own ATOLL_DEPLOYMENT and an empty database, or correct ATOLL_KAFKA. If both are correct, stop the other deployment, or run: atoll region join ${region} --apply`;
   const check = overdueCheck(state);
   if (!check) return `${checks} It asks the other regions and its Kafka cluster.`;
   if (check.isFirst && (!check.isTopicRead || check.foreignHeartbeats))
-    return `${checks} The database is new, and its Kafka cluster cannot be read. atoll status and the log name the cause.`;
+    return `${checks} The database is new, and its Kafka cluster cannot be read. atoll status and the log show the cause.`;
   const kafka =
     check.isTopicRead && check.heartbeat !== undefined
       ? 'has no recent heartbeat of this database'
       : 'does not respond';
-  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent, have stopped or join: ${check.silent.join(', ')}. It continues when they respond. If they run, ATOLL_PEERS must have their admin addresses, which also lead to processes that are not ready.`;
+  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent, stopped or joining: ${check.silent.join(', ')}. It continues when they respond. If they are running, ATOLL_PEERS must have their admin addresses, which also lead to processes that are not ready.`;
   const join = `atoll region join ${region}`;
   const remove = 'remove them (atoll region remove)';
   if (check.isFirst) return `${waits} If they are lost for good, ${remove}, and run: ${join}`;

@@ -14,7 +14,7 @@ import {
 } from './policy-definition.js';
 import { excerpt, expected, UnreachableValue } from './unreachable-value.js';
 
-const addsSurvive = 'Adds survive, a removal takes what it had seen';
+const addsSurvive = 'Adds survive; a removal removes only the adds it has seen';
 
 export const collections = {
   'add-wins-set': ({ schema }) => setDetails(addsSurvive, schema),

@@ -101,7 +101,7 @@ function boundedCounterDetails(description: JsonObject): PolicyDetails {
   const max = (description.max as number | null) ?? Number.MAX_SAFE_INTEGER;
   const first = firstUnits(description);
   return {
-    summary: 'Changes add up, and never pass the bounds',
+    summary: 'Changes add up, and stay within the bounds',
     forms: { spend: { label: 'Take', argument: 'by' }, increment: { label: 'Add', argument: 'by' } },
     valueSchema: { type: 'integer' },
     column: 'bigint',

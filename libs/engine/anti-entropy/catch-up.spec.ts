@@ -171,7 +171,7 @@ it('blames no region while a join advances, although shards wait long for their 
   await world.clock.until(() => !world.region('ap').lifecycle.rejection, 'ap serves', 200_000);
   const { lines, messages } = world.telemetry.get('ap')!;
   expect(lines.map(({ message }) => message)).toEqual([]);
-  expect(messages.get('a join or a removal advances')).toBeGreaterThan(0);
+  expect(messages.get('a join or a removal is making progress')).toBeGreaterThan(0);
 });
 
 it('blames the source when a join has stopped advancing', async () => {
@@ -181,6 +181,6 @@ it('blames the source when a join has stopped advancing', async () => {
   await rebuild(world);
   await world.clock.advance(30_000);
   expect(world.telemetry.get('ap')!.problems()).toMatchObject([
-    { problem: 'it waits for eu~1:0:1, which eu stores and does not deliver' },
+    { problem: 'it waits for eu~1:0:1, which eu stores but does not deliver' },
   ]);
 });

@@ -40,7 +40,7 @@ export function checkUnchanged(
       return failure('open', 'the conflict has ended or changed since the observed version; read it again');
   }
   if (unchanged && digestOfText(textOfFields(type, state, unchanged.fields), hashing) !== unchanged.digest)
-    return failure('unchanged', 'the entity has other values than the condition names; read it again');
+    return failure('unchanged', "the entity's values differ from those in the condition; read it again");
   return undefined;
 }
 

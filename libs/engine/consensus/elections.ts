@@ -272,7 +272,7 @@ export class Elections {
     if (!mayServe(state.joinState))
       throw new OperatingError(
         'not_leader',
-        `${log.identity.region} joins with a new database, and cannot lead yet`,
+        `${log.identity.region} is joining with a new database, and cannot lead yet`,
       );
     const { number } = memberships.latest;
     state.strong.excludedVoter = stopped === undefined ? undefined : { region: stopped, membership: number };

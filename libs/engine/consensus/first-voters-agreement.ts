@@ -220,7 +220,7 @@ function explain({ kind, regions }: Wait): Explanation {
   switch (kind) {
     case 'other-settings':
       return {
-        problem: `${effect}, because the settings of ${names} give other voters`,
+        problem: `${effect}, because the settings of ${names} list different voters`,
         remedy: 'use the same regions and the same ATOLL_VOTERS everywhere',
       };
     case 'needs-response':

@@ -171,7 +171,7 @@ export class LeaderContact {
         { kind: 'status', shard },
         this.responseTimeoutMillis(region),
       );
-      if (!confirms(status)) throw new PeerUnavailable(`${region} receives no heartbeats of ${leader}`);
+      if (!confirms(status)) throw new PeerUnavailable(`${region} receives no heartbeats from ${leader}`);
       return true;
     });
     return Promise.any(confirmations).catch(({ errors }: AggregateError) => {

@@ -265,7 +265,10 @@ export class StrongCommands {
    */
   async confirm(state: ShardState): Promise<Epoch> {
     if (!mayVote(state.joinState))
-      throw new OperatingError('unavailable', 'this region may have forgotten a later promise');
+      throw new OperatingError(
+        'unavailable',
+        'this region has a new database, and may have lost a promise for a later epoch',
+      );
     for (;;) {
       const { ownerEpoch } = state.fence;
       const owned = await this.context.log.ownership.stillOwned([{ shard: state.shard, ownerEpoch }]);

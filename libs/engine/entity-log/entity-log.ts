@@ -641,7 +641,7 @@ export class EntityLog {
     }
     return new Map(
       wrong.map((row) => {
-        const how = row.present === emptyEntity ? 'is missing' : 'has another version than its log';
+        const how = row.present === emptyEntity ? 'is missing' : 'has a different version than its log';
         const fault = { ...damagedRow(row.entity, how), wrongVersion: row.present.seen };
         return [entityKey(row.entity), this.faultyEntities.report(row, fault)];
       }),

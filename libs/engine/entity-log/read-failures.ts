@@ -64,7 +64,7 @@ export function damagedEvent(
 
 export function damagedRow(
   entity: EntityRef,
-  how: 'is missing' | 'has another version than its log',
+  how: 'is missing' | 'has a different version than its log',
 ): LogFault {
   return { kind: 'damaged', detail: `The row of ${entityKey(entity)} is damaged: it ${how}` };
 }
@@ -114,7 +114,7 @@ export async function orFailed<Result>(
   } catch (error) {
     if (isStorageError(error) || !(error instanceof Error)) throw error;
     if (!(error instanceof OperatingError)) telemetry.count('unexpected_errors_total', { during: 'replay' });
-    telemetry.log('error', 'the replay of an entity has failed', {
+    telemetry.log('error', 'the replay of an entity failed', {
       entity: entityKey(entity),
       stack: error.stack,
     });
@@ -126,7 +126,7 @@ export async function orFailed<Result>(
 export function errorOf({ kind, detail }: ReadFailure): OperatingError {
   switch (kind) {
     case 'damaged':
-      return new OperatingError('entity_damaged', `${detail}. Use another region, and tell an operator.`);
+      return new OperatingError('entity_damaged', `${detail}. Use another region, and notify an operator.`);
     case 'unreadable':
       return new OperatingError('entity_quarantined', `${detail}. Deploy that release again.`);
     case 'compacted':

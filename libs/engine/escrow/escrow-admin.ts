@@ -319,14 +319,14 @@ function notAnotherRegion(region: string): OperatingError {
 function regionIsAlive(region: string): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `region ${region} is alive: it sends heartbeats. To take over its units, run atoll escrow drain there. If its database is destroyed and the region is not to return, stop it first`,
+    `region ${region} is alive: it sends heartbeats. To take over its units, run atoll escrow drain there. If its database is destroyed and the region will not return, stop it first`,
   );
 }
 
 function regionIsNotRemoved(region: string, where: string): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `region ${region} is not known to be removed in ${where}, so sales of it can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
+    `region ${region} is not known to be removed in ${where}, so its sales can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
   );
 }
 

@@ -342,7 +342,7 @@ export class EscrowTransfers {
       if (op !== 'grant') continue;
       const actors = this.parts.ownedShards.stateOf(shard)?.actors;
       if (actors && isReplaced(actors, String(to)))
-        throw new OperatingError('insufficient_escrow', 'the database that asks was removed or replaced');
+        throw new OperatingError('insufficient_escrow', 'the requesting database was removed or replaced');
       if (need !== 0 && regionOf(String(to)) < this.context.identity.region) continue;
       const side = of === 'increment' ? 'increment' : 'spend';
       const shortage = this.shortages.get(wantedKey({ entity, shard, fieldKey: field as FieldKey, side }));

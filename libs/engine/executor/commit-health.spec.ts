@@ -91,7 +91,7 @@ describe('a region whose database stores nothing', () => {
     const commit = health.observe(() => sleep(clock, 8_000).then(() => Promise.reject(error)));
     const failed = commit.catch(() => health.failed(error, began));
     await clock.advance(6_000);
-    expect(health.problem?.message).toContain('has not answered a write for 6 s');
+    expect(health.problem?.message).toContain('has not responded to a write for 6 s');
     await clock.advance(2_000);
     await failed;
     expect(health.problem?.message).toContain('lock timeout');

@@ -98,7 +98,7 @@ export class CommitHealth {
       if (now - beganMillis >= rejectAfterMillis)
         return new OperatingError(
           'unavailable',
-          `the database of this region has not answered a write for ${Math.round((now - beganMillis) / 1_000)} s`,
+          `the database of this region has not responded to a write for ${Math.round((now - beganMillis) / 1_000)} s`,
         );
     return undefined;
   }

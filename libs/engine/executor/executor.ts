@@ -531,7 +531,7 @@ export class Executor {
     const { telemetry } = this.context;
     if (!isRejection(error)) {
       telemetry.count('unexpected_errors_total', { during: item.kind });
-      telemetry.log('error', 'an unexpected error: one item of a batch is rejected', { error });
+      telemetry.log('error', 'an unexpected error caused one item of a batch to be rejected', { error });
     } else telemetry.log('error', 'the database rejects one item of a batch', { reason: error.message });
     if (item.kind === 'command' || item.kind === 'task')
       item.reject(

@@ -123,7 +123,7 @@ export class ShardDecision {
     const { telemetry } = this.parts;
     this.context.data.addObstacle(dot, 'merge_failed');
     telemetry.count('unexpected_errors_total', { during: 'event' });
-    telemetry.log('error', 'an unexpected error: an event is quarantined', {
+    telemetry.log('error', 'an unexpected error caused an event to be quarantined', {
       entity: entityKey(entity),
       dot,
       error: cause,

@@ -84,7 +84,7 @@ const advice = 'the command may still be stored: retry it with the same mutation
 
 /** The error at the deadline: the command may still be stored. */
 export function unansweredError(): OperatingError {
-  return new OperatingError('deadline_exceeded', `not answered in time; ${advice}`);
+  return new OperatingError('deadline_exceeded', `no response in time; ${advice}`);
 }
 
 /** Errors that do not claim that the command has no effect. */
@@ -102,7 +102,7 @@ const leavesOutcomeOpen: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
  */
 export function asUnknownOutcome(last: OperatingError): OperatingError {
   if (leavesOutcomeOpen.has(last.code)) return last;
-  const detail = `a process that received the command did not answer; ${advice}. Error of the last attempt: ${last.message}`;
+  const detail = `a process that received the command did not respond; ${advice}. Error of the last attempt: ${last.message}`;
   return new OperatingError('unavailable', detail, { cause: last });
 }
 

@@ -24,7 +24,7 @@ export const blockRemedy = 'follow the runbook atoll-stream-blocked';
 
 export function silentRegionWait(region: string): Wait {
   return {
-    problem: `it waits for a response of ${region}`,
+    problem: `it waits for a response from ${region}`,
     remedy: `start ${region}, or repair the connection to it. If it runs, finish or undo each removal that the status shows. ${removalRemedy(region)}`,
   };
 }
@@ -55,7 +55,7 @@ export function fetchWaitOf(
     if (receiver.hasUnknownKey(shard, next.actor))
       return {
         problem: `${waitText}, but its signature has an unknown key: no key of ${regionOf(next.actor)} in ATOLL_PUBLIC_KEYS verifies it`,
-        remedy: `add the public key that ${regionOf(next.actor)} had when it wrote this event to ATOLL_PUBLIC_KEYS in all regions, and restart them. A copy of another deployment needs the public keys of the original`,
+        remedy: `add the public key that ${regionOf(next.actor)} had when it wrote this event to ATOLL_PUBLIC_KEYS in all regions, and restart them. A clone of another deployment needs the public keys of the original`,
       };
     if (receiver.isUnprovenIn(region, shard, next))
       return {
@@ -68,8 +68,8 @@ export function fetchWaitOf(
         remedy: pauseRemedy,
       };
     return {
-      problem: `${waitText} and does not deliver`,
-      remedy: `look for the cause in the log of ${region}, check that large responses of it arrive here, and run: atoll verify. ${removalRemedy(region)}`,
+      problem: `${waitText} but does not deliver`,
+      remedy: `look for the cause in the log of ${region}, check that its large responses arrive here, and run: atoll verify. ${removalRemedy(region)}`,
     };
   }
   return undefined;
@@ -105,7 +105,7 @@ export function joinWaitOf(
       if (region === undefined) return undefined;
       return {
         problem: `it waits for ${region}, which responds and has not done its part of the step '${step}'`,
-        remedy: `apply the remedy that the status of ${region} names`,
+        remedy: `apply the remedy that the status of ${region} shows`,
       };
     }
     case 'read-kafka':
@@ -135,7 +135,7 @@ export function joinWaitOf(
 
 const votersWait: Wait = {
   problem: 'it waits for the record of the current voters',
-  remedy: 'start a majority of the voters, and end the other waits that the status names',
+  remedy: 'start a majority of the voters, and resolve the other waits that the status shows',
 };
 
 /**

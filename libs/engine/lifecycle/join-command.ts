@@ -148,7 +148,7 @@ export class JoinCommand {
       return await this.attempt(apply);
     } catch (error) {
       if (error instanceof PeerUnavailable)
-        throw new OperatingError('unavailable', 'another region has stopped to respond', { cause: error });
+        throw new OperatingError('unavailable', 'another region has stopped responding', { cause: error });
       if (!(error instanceof OperatingError) || error.code !== 'precondition_failed') throw error;
       // Retry once. The last renewal or heartbeat of a process that has just stopped can look like a database
       // that is in use.
@@ -302,7 +302,7 @@ export class JoinCommand {
     const reject = (where: string): never => {
       throw new OperatingError(
         'database_replaced',
-        `this database is a copy of another deployment, but ${where} has events of an earlier database of ${identity.region} in '${identity.deployment}', whose writes would return. To refresh a copy, stop all its regions, delete its topics ${kafkaPrefixOf(identity.deployment)}* in all clusters, and replace the databases of all regions: see docs/operating/staging.md. To repair one region, use a clone of another region of this deployment`,
+        `this database is a clone of another deployment, but ${where} has events of an earlier database of ${identity.region} in '${identity.deployment}', whose writes would return. To refresh a clone, stop all its regions, delete its topics ${kafkaPrefixOf(identity.deployment)}* in all clusters, and replace the databases of all regions: see docs/operating/staging.md. To repair one region, use a clone of another region of this deployment`,
       );
     };
     const copied = new Set([...(await log.shards.cursors()).values()].flat().map(({ actor }) => actor));
@@ -442,7 +442,7 @@ export class JoinCommand {
     const { clock, database, identity } = this.parts;
     const [writer] = await Promise.all([findWriter(this.parts, watchedMillis), sleep(clock, watchedMillis)]);
     if (writer) {
-      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this deployment, switch its server off first. If it belongs to another deployment, start this deployment anew with its own ATOLL_DEPLOYMENT`;
+      const detail = `the Kafka cluster of ${writer.cluster} is receiving new records from ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this deployment, switch its server off first. If it belongs to another deployment, recreate this deployment with its own ATOLL_DEPLOYMENT`;
       throw new OperatingError('precondition_failed', detail);
     }
     for (const [region, { renewals, renewalsAgeMillis = 0 }] of await this.askAll()) {
@@ -479,7 +479,7 @@ function needsOperator(state: RegionState): boolean {
 function forkError(region: string, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has other events of ${actor} than region '${region}' under the same numbers, because a database was used after a restore. Keep this database, and follow the runbook atoll-fork from step 1. The region that has forked is ${regionOf(actor)}`,
+    `this database has different events of ${actor} than region '${region}' under the same numbers, because a database was used after a restore. Keep this database, and follow the runbook atoll-fork from step 1. The region that has forked is ${regionOf(actor)}`,
   );
 }
 
@@ -497,6 +497,6 @@ function twoBranchesError([one, other]: readonly [string, string], actor: Actor)
 function beyondStreamEndError(count: number, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they serve: start the region with an empty database, and run the command again. Keep this database: its view atoll.event_view has the events that only it has`,
+    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they are serving, start the region with an empty database, and run the command again. Keep this database: its view atoll.event_view has the events that only it has`,
   );
 }

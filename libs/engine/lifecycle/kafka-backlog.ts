@@ -260,7 +260,7 @@ export class KafkaBacklog {
     const streams = ending.flatMap((stream) => obstacleOf(stream, shard) ?? []);
     if (reading.unread.size === 0) return streams;
     const reason = this.context.transport.isConnected()
-      ? `the topics of ${[...reading.unread].sort().join(', ')} are not read to their end`
+      ? `the topics of ${[...reading.unread].sort().join(', ')} have not been read to the end`
       : 'the cluster does not respond';
     return [{ cause: 'unread', reason }, ...streams];
   }

@@ -156,7 +156,7 @@ export class ProtocolSwitch {
       if (response && hasIntactDatabase(response)) continue;
       throw new OperatingError(
         'unavailable',
-        `region '${region}' does not ${response ? 'serve' : 'respond'}, so an earlier version of Atoll may still run there. Repeat the command when atoll status shows no problem. If the region is removed, take it out of the settings`,
+        `region '${region}' does not ${response ? 'serve' : 'respond'}, so an earlier version of Atoll may still run there. Run the command again when atoll status shows no problem. If the region is removed, take it out of the settings`,
       );
     }
   }

@@ -62,7 +62,7 @@ export class RemovalAdmin {
       if (!apply) return { state: 'running', isApplied: false };
       throw new OperatingError(
         'precondition_failed',
-        `region '${region}' runs: it sends heartbeats. Stop all of its processes first`,
+        `region '${region}' is still running: it sends heartbeats. Stop all of its processes first`,
       );
     }
     // The region is neither alive nor silent for long enough. That happens only just after the start of this
@@ -98,7 +98,7 @@ export class RemovalAdmin {
 
   private unfinished(region: string, shards: number): OperatingError {
     const wait = this.context.telemetry.problems().find(({ subject }) => subject === removalSubject(region));
-    const advice = wait ? `${wait.problem}; ${wait.remedy}` : 'atoll status names what they wait for';
+    const advice = wait ? `${wait.problem}; ${wait.remedy}` : 'atoll status shows what they are waiting for';
     return new OperatingError(
       'unavailable',
       `${shards} shards have not removed the region yet: ${advice}. Try again`,

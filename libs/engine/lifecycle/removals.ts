@@ -136,6 +136,6 @@ export class Removals {
 function joiningRegionWait(region: string): Wait {
   return {
     problem: `it waits until the new database of ${region} has joined`,
-    remedy: `apply the remedy that the status of ${region} names`,
+    remedy: `apply the remedy that the status of ${region} shows`,
   };
 }

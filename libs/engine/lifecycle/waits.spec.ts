@@ -125,7 +125,7 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
     await begin(world, ['us']);
     await untilEnded(world, 'us');
     expect(endIn(world, 'us')).toBe(2);
-    expect(await problemsIn(world, 'us')).toMatch(/gave up .* the topics of eu are not read/);
+    expect(await problemsIn(world, 'us')).toMatch(/gave up .* the topics of eu have not been read/);
   });
 
   it('gives up nothing while the reader works through the backlog of a third region', async () => {
@@ -159,7 +159,9 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
         await like(world, 'ap');
         await world.clock.advance(5_000);
       }
-      expect(await problemsIn(world, 'us')).toMatch(`only Kafka has: the topics of ${silent} are not read`);
+      expect(await problemsIn(world, 'us')).toMatch(
+        `only Kafka has: the topics of ${silent} have not been read`,
+      );
     },
   );
 
@@ -173,7 +175,7 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
     await world.clock.advance(90_000);
     expect(endIn(world, fetcher)).toBeUndefined();
     expect(await problemsIn(world, fetcher)).toMatch(
-      new RegExp(`${subject}: it waits for eu~1:0:1, which ap stores and does not deliver.*region remove ap`),
+      new RegExp(`${subject}: it waits for eu~1:0:1, which ap stores but does not deliver.*region remove ap`),
     );
     const { operations } = await statusOf(world, fetcher);
     expect(operations[0]?.forward.at(-1)).toEqual({ action: 'resolve', region: fetcher });
@@ -308,5 +310,5 @@ it('a join names a region that does not respond', async () => {
   world.links.isolate('ap', ['eu']);
   await join.begin(world);
   await world.clock.advance(30_000);
-  expect(await problemsIn(world, 'eu')).toMatch(/waits for a response of ap.*atoll region remove ap/);
+  expect(await problemsIn(world, 'eu')).toMatch(/waits for a response from ap.*atoll region remove ap/);
 });

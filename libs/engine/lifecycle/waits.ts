@@ -181,7 +181,7 @@ export class Waits {
     this.reportLoss(`${subject} ${shard} given up`, {
       subject: givenUpSubject,
       problem,
-      remedy: `after the ${subject}, check the last writes of that region, and repeat those that are missing. Events that another region stores are kept`,
+      remedy: `after the ${subject}, check the last writes of that region, and redo those that are missing. Events that another region stores are kept`,
     });
   }
 
@@ -194,7 +194,7 @@ export class Waits {
     this.reportLoss(`${actor} ${shard} lost`, {
       subject: 'lost events',
       problem: `shard ${shard} gave up the events of ${actor}, which no region has. Later writes to their entities are discarded, and causal writes to other entities are applied without them`,
-      remedy: `check the entities that ${regionOf(actor)} had written, and repeat the writes that are missing`,
+      remedy: `check the entities that ${regionOf(actor)} had written, and redo the writes that are missing`,
     });
   }
 
@@ -210,7 +210,7 @@ export class Waits {
     this.reportLoss(`${shard} lost term`, {
       subject: 'lost events',
       problem: `shard ${shard} discarded the strong writes of the leader ${leader}, because a part of its strong log was lost`,
-      remedy: 'check the entities of strong types, and repeat the writes that are missing',
+      remedy: 'check the entities of strong types, and redo the writes that are missing',
     });
   }
 
@@ -254,6 +254,6 @@ export class Waits {
     if (nowMillis - this.progressLoggedMillis < progressLogMillis) return;
     this.progressLoggedMillis = nowMillis;
     const { receivedEvents } = this;
-    this.context.telemetry.log('info', 'a join or a removal advances', { subject, receivedEvents });
+    this.context.telemetry.log('info', 'a join or a removal is making progress', { subject, receivedEvents });
   }
 }

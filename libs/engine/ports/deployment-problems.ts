@@ -37,7 +37,7 @@ export class DeploymentProblems {
     if (problems.length === 0) this.byCheck.delete(check);
     else this.byCheck.set(check, problems);
     for (const { subject, problem } of without(before, problems))
-      this.log('info', 'a problem has ended', { subject, problem });
+      this.log('info', 'a problem is resolved', { subject, problem });
     for (const { subject, severity, problem, remedy } of without(problems, before))
       this.log(severity === 'error' ? 'error' : 'warn', problem, { subject, remedy });
   }

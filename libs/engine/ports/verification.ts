@@ -9,10 +9,19 @@ import type { EntityRef } from '@atoll/core/events/event.js';
  * - `order`: the result depends on the order in which concurrent events are applied. For example, the removal
  *   of a counter carries the total of the increments that it had seen. If that total is wrong, the order
  *   matters.
- * - `result`: regions compute different results from the same events.
+ * - `result` has two meanings. They share one value, because it is stored and sent:
+ *   1. The region cannot decode the entity's base snapshot. This is the only meaning in a region's own
+ *      examination (`Examined`), where it is named `unreadableBaseSnapshotCause`.
+ *   2. Regions compute different states from the same events, and no majority shares the state of this
+ *      region. Only the comparison of all regions finds this, and names it `disputedReplayCause`.
+ *
+ *   A `Finding` can have either meaning.
  */
 export const causes = ['log', 'row', 'order', 'result'] as const;
 export type Cause = (typeof causes)[number];
+
+export const unreadableBaseSnapshotCause = 'result' satisfies Cause;
+export const disputedReplayCause = 'result' satisfies Cause;
 
 export interface VerificationRequest {
   /** The type to verify. Absent: all types. */
@@ -49,7 +58,8 @@ export interface VerificationStep {
   /** Entities that were compared. */
   readonly entities: number;
   /**
-   * The differences that this step has found. An entity is named again in a region only with a damaged event.
+   * The differences that this step has found. An entity is listed again for the same region only if it has
+   * a damaged event.
    */
   readonly findings: readonly Finding[];
   /**

@@ -40,7 +40,7 @@ export function checkFilter(type: EntityType, { filter, countMax }: EntityQuery)
     throw invalid(
       'invalid_request',
       '/count',
-      'A request with a filter has no count. Count the entities of its pages.',
+      'A request with a filter cannot ask for a count. Count the entities of its pages.',
     );
   const conditions = Object.entries(filter).map(([name, condition]) => checkCondition(type, name, condition));
   return (value) => conditions.every((matches) => matches(value));
@@ -56,7 +56,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
     throw invalid(
       'invalid_request',
       path,
-      `The field '${name}' has no filter: it is a text or a map, or has \`merge\`.`,
+      `The field '${name}' cannot be filtered: it is a text or a map, or has \`merge\`.`,
     );
   const times = timesOf(policy);
   const field = { name, shape, missing: null, ...(times && { times }) };
@@ -69,7 +69,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
     const isAllowed = isSet ? operator === 'contains' : operator !== 'contains';
     if (!isAllowed) {
       const operators = isSet ? 'only `contains`, because it is a set' : 'eq, ne, gt, gte, lt and lte';
-      throw invalid('invalid_request', path, `The field '${name}' has ${operators}.`);
+      throw invalid('invalid_request', path, `The field '${name}' supports ${operators}.`);
     }
     const at = isShorthand ? path : `${path}/${operator}`;
     const isBound = /^[gl]t/.test(operator);
@@ -78,7 +78,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
       throw invalid(
         'invalid_request',
         at,
-        `The status '${name}' has only eq and ne. For several statuses, use \`in\` with an index by this field.`,
+        `The status '${name}' supports only eq and ne. For several statuses, use \`in\` with an index by this field.`,
       );
     const compared = isBound
       ? checkBound(type, field, storedBound(policy, key as Bound), at)

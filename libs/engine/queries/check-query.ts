@@ -144,7 +144,7 @@ export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<H
     );
   }
   if (query.limit === 0 && query.countMax === undefined)
-    throw invalid('invalid_request', '/limit', 'The limit is at least 1, unless the query has `count`.');
+    throw invalid('invalid_request', '/limit', 'The limit must be at least 1, unless the query has `count`.');
   const anyOf = query.in && checkIn(type, index, query.in);
   return {
     index,
@@ -197,17 +197,14 @@ function checkRange(
 ): KeyRange | undefined {
   const bounds = Object.entries(range).filter((entry): entry is [string, Bound] => entry[1] !== undefined);
   if (bounds.length === 0) return undefined;
-  if (!orderBy) throw invalid('invalid_request', '/range', 'This index has no orderBy, so it has no ranges.');
+  if (!orderBy)
+    throw invalid('invalid_request', '/range', 'This index has no orderBy, so it does not support ranges.');
   if (range.prefix !== undefined && bounds.length > 1)
-    throw invalid('invalid_request', '/range', 'A range has a prefix or bounds, but not both.');
+    throw invalid('invalid_request', '/range', 'A range can have a prefix or bounds, but not both.');
   const lowerBounds = bounds.filter(([side]) => side.startsWith('gt')).length;
   const upperBounds = bounds.length - lowerBounds;
   if (lowerBounds > 1 || upperBounds > 1)
-    throw invalid(
-      'invalid_request',
-      '/range',
-      'A range has gt or gte, and lt or lte, but not both of a side.',
-    );
+    throw invalid('invalid_request', '/range', 'A range cannot have both gt and gte, or both lt and lte.');
   if (range.prefix !== undefined && orderBy.times)
     throw invalid(
       'invalid_value',

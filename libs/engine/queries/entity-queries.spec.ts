@@ -174,9 +174,11 @@ describe('the pages of a query', () => {
     for (const id of ['1', '2']) await submit('us', id, { board: 'b' });
     const { next: after } = await query('us', {}, { limit: 1 });
     for (const other of [{ order: 'desc' as const }, { where: { board: 'c' } }])
-      await expect(query('us', {}, { after, ...other })).rejects.toThrow('belongs to a query with another');
+      await expect(query('us', {}, { after, ...other })).rejects.toThrow(
+        'belongs to a query with a different',
+      );
     await expect(query('us', { type: 'payment' }, { after })).rejects.toThrow(
-      'belongs to a query with another',
+      'belongs to a query with a different',
     );
   });
 });

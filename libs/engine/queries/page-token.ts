@@ -40,7 +40,7 @@ export function parsePageToken(selection: Selection, token: string, hashing: Has
     throw invalid(
       'invalid_request',
       '/after',
-      '`after` belongs to a query with another index, `where` or `order`. Begin with the first page.',
+      '`after` belongs to a query with a different index, `where` or `order`. Begin with the first page.',
     );
   return { sortKey, id };
 }

@@ -252,7 +252,7 @@ export class PointInTimeReads {
     }
     if (shard === logged.shard && present.floor && includes(present.floor, dot))
       throw errorOf(purged(entity));
-    const detail = `${formatDot(dot, shard)} is no event of ${entityKey(entity)} that this region has applied.`;
+    const detail = `${formatDot(dot, shard)} is not an event of ${entityKey(entity)} that this region has applied.`;
     throw new OperatingError('event_not_found', detail);
   }
 

@@ -23,7 +23,7 @@ export class ValuesLimit {
     if (this.count > 1 && this.length > valuesLengthMax)
       throw new OperatingError(
         'too_large',
-        `The values of the entities have more than ${valuesLengthMax} characters together: request fewer at a time.`,
+        `The values of the entities exceed ${valuesLengthMax} characters in total: request fewer at a time.`,
       );
   }
 }

@@ -146,7 +146,7 @@ export class OperationsReader {
   private async orUndefinedIfSlow<T>(work: Promise<T>): Promise<T | undefined> {
     const { clock } = this.context;
     const timeoutError = (): OperatingError =>
-      new OperatingError('deadline_exceeded', 'the status does not wait');
+      new OperatingError('deadline_exceeded', 'a part of the status was not ready in time');
     try {
       return await withTimeout(clock, work, {
         deadlineMillis: clock.monotonicMillis() + waitMillisMax,

@@ -155,7 +155,7 @@ describe('atoll region join is rejected while a database of the region writes', 
   it.each(regions)('events to the cluster of %s', (cluster) =>
     expectRejection(
       (world) => writeInOtherDeployment(world, { clusters: [cluster] }),
-      new RegExp(`cluster of ${cluster} gets new records of us~staging`),
+      new RegExp(`cluster of ${cluster} is receiving new records from us~staging`),
     ),
   );
 
@@ -166,7 +166,7 @@ describe('atoll region join is rejected while a database of the region writes', 
       world.clusters
         .cluster('us')
         .writeControlRecord('p', { key: 'p', value, proof: testAuth('us').sign(value) });
-    }, /new records of us~staging/));
+    }, /new records from us~staging/));
 });
 
 describe('a new database beside the heartbeats of a deployment with other keys', () => {

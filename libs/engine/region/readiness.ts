@@ -92,7 +92,10 @@ export class Readiness {
           `${unserved} of ${owners.length} shards of this region have no owner`,
         );
       if (!this.wasReady && !this.parts.owners.isServerChecked)
-        return new OperatingError('unavailable', 'this region checks its database after a start of Postgres');
+        return new OperatingError(
+          'unavailable',
+          'this region is checking its database after Postgres started',
+        );
       return undefined;
     } catch (error) {
       if (!isStorageError(error)) throw error;

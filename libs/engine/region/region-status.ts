@@ -142,7 +142,7 @@ function describeProcess(
   // `ageMillis` is the time since the last lease renewal of this process.
   const hasAnotherStartedSince = reports.some(({ uptimeMillis }) => uptimeMillis < ageMillis);
   if (hasAnotherStartedSince) return [];
-  const problem = `it has renewed no lease for ${Math.round(ageMillis / 1_000)} s`;
+  const problem = `it has not renewed a lease for ${Math.round(ageMillis / 1_000)} s`;
   return [{ id, address, version: null, state: 'lost', owned: [], problem }];
 }
 

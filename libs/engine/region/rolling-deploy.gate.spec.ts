@@ -266,7 +266,7 @@ describe('other options of a type', () => {
     const isOfFirst = (one: EntityRef) => owned.includes(world.shardOf(one.type, one.id));
     await expect(write('us', parcels.find(isOfFirst)!, set('first'))).rejects.toMatchObject({
       code: 'unavailable',
-      message: expect.stringContaining('other options of parcel'),
+      message: expect.stringContaining('different options for parcel'),
     });
     const ofSecond = parcels.find((one) => !isOfFirst(one))!;
     await write('us#2', ofSecond, set('second'));

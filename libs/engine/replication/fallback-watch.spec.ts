@@ -80,7 +80,7 @@ describe('a link whose events keep arriving by fetch', () => {
     world.links.isolate('eu', ['us']);
     await writeFor(world, 25);
     expect(await problemsOf(world)).toEqual(
-      because('eu does not reach us, which gets its events from other regions'),
+      because('eu cannot reach us, which gets its events from other regions'),
     );
     expect(await problemsOf(world, 'ap')).toEqual([]);
   });

@@ -158,7 +158,7 @@ export class FallbackWatch {
     if (!this.parts.peerTracker.isAlive(origin))
       return {
         kind: 'silence',
-        text: `${origin} does not reach ${region}, which gets its events from other regions`,
+        text: `${origin} cannot reach ${region}, which gets its events from other regions`,
         remedy: 'follow the runbook network-partition',
       };
     if (isReaderBehind)

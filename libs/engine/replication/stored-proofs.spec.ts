@@ -92,7 +92,7 @@ describe('a clone of the database of us', () => {
     await beginJoin(world, world.cloneDatabase('us', 'eu'));
     await world.clock.advance(10_000);
     expect(world.region('eu').lifecycle.standing.state).toBe('joining');
-    expect(problemsOf(world, 'eu')).toContain('it waits for a response of us');
+    expect(problemsOf(world, 'eu')).toContain('it waits for a response from us');
     isFailing = false;
     await reaches(world, 'eu', 'serving');
   });

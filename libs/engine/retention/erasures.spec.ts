@@ -78,7 +78,7 @@ describe('erased events', () => {
     await world.clock.advance(historyMillis);
     expect(storesName(world, 'us')).toBe(true);
     const { problems } = await world.run(world.region('us').status.read());
-    expect(problems.map(({ problem }) => problem).join()).toContain('The log is held');
+    expect(problems.map(({ problem }) => problem).join()).toContain('Compaction is blocked');
     world.links.healAll();
     await world.converged();
     expect(await world.run(world.region('ap').history.erasures(entity))).toMatchObject([

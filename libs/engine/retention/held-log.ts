@@ -10,9 +10,9 @@ const remedies = {
   region: 'Wait until the region has caught up. atoll status shows how far it is behind',
   quarantine: 'Resolve the quarantined events',
   release: 'Deploy the later release of Atoll again',
-  damage: 'Run atoll verify --deep, and repair what it names',
-  replay: 'Look at the error in the log of the process',
-  database: 'Repair the row if one is named, or look at the log of Postgres',
+  damage: 'Run atoll verify --deep, and repair what it reports',
+  replay: 'Check the error in the process log',
+  database: 'Repair the row if one is named, or check the Postgres log',
 };
 
 /** The remedy for a region that sends no heartbeats. */
@@ -42,7 +42,7 @@ export function reportHolds(telemetry: Telemetry, holds: readonly Hold[]): void 
     telemetry.gauge('log_held_bytes', bytes, { cause });
     const [first] = ofCause;
     if (!first) continue;
-    const problem = `The log is held, with about ${Math.ceil(bytes / 1e6)} MB: ${first.detail}`;
+    const problem = `Compaction is blocked for about ${Math.ceil(bytes / 1e6)} MB of events: ${first.detail}`;
     problems.push({ subject: 'retention', severity: 'warning', problem, remedy: first.remedy ?? remedy });
   }
   telemetry.report('retention', problems);

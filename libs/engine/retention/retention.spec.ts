@@ -187,7 +187,7 @@ describe('retention', () => {
     await write(world, 'us', increment);
     await world.clock.advance(historyMillis);
     expect(storedIn(world, 'us')).toBe(1);
-    expect(await problemsOf(world, 'us')).toMatch(/The log is held.*region eu is away/);
+    expect(await problemsOf(world, 'us')).toMatch(/Compaction is blocked.*region eu is unreachable/);
     world.links.healAll();
     await world.converged();
     await world.clock.advance(1_500);
@@ -240,7 +240,7 @@ describe('retention', () => {
     damages[damage]!(world.databases.get('eu')!.shard(0));
     await world.clock.advance(historyMillis);
     expect(world.databases.get('eu')!.baseSnapshots.size).toBe(0);
-    expect(await problemsOf(world, 'eu')).toMatch(/The log is held.* of note\/a/);
+    expect(await problemsOf(world, 'eu')).toMatch(/Compaction is blocked.* of note\/a/);
   });
 
   it('reports a compaction that the database fails each time', async () => {
@@ -253,7 +253,7 @@ describe('retention', () => {
     });
     await write(world, 'us', increment);
     await world.clock.advance(historyMillis);
-    expect(await problemsOf(world, 'us')).toMatch(/The log is held.*statement timeout/);
+    expect(await problemsOf(world, 'us')).toMatch(/Compaction is blocked.*statement timeout/);
   });
 
   it.each([
@@ -277,7 +277,7 @@ describe('retention', () => {
       });
       await write(world, 'us', increment);
       await world.clock.advance(historyMillis);
-      expect(await problemsOf(world, 'us')).toMatch(/The log is held.*A row is damaged/);
+      expect(await problemsOf(world, 'us')).toMatch(/Compaction is blocked.*A row is damaged/);
       // Compaction needs the watermarks, but not the erasures.
       expect(storedIn(world, 'us') > 0).toBe(read === 'watermarks');
       await write(world, 'us', increment);

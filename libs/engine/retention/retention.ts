@@ -198,9 +198,11 @@ export class Retention {
       return [{ cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events }];
     const absentRegion = peerTracker.findNonReportingRegion(state);
     if (absentRegion !== undefined && !peerTracker.isAlive(absentRegion))
-      return [{ cause: 'region', detail: `region ${absentRegion} is away`, events, remedy: absenceRemedy }];
+      return [
+        { cause: 'region', detail: `region ${absentRegion} is unreachable`, events, remedy: absenceRemedy },
+      ];
     if (absentRegion !== undefined)
-      return [{ cause: 'region', detail: `region ${absentRegion} joins or starts`, events }];
+      return [{ cause: 'region', detail: `region ${absentRegion} is joining or starting`, events }];
     if (!covers(peerTracker.stable(shard), cursors))
       return [{ cause: 'region', detail: `a region has not applied all events of shard ${shard}`, events }];
     // A short wait is normal after each start of Postgres.

@@ -47,7 +47,7 @@ export async function mapStorageErrors<T>(work: () => Promise<T>): Promise<T> {
 export class EventsMissing extends OperatingError {
   /** @param what such as `event us~1:3:17` */
   constructor(what: string) {
-    const remedy = 'The database of this region is damaged: use another region, and tell an operator.';
+    const remedy = 'The database of this region is damaged: use another region, and notify an operator.';
     super('internal', `The log is missing ${what}. ${remedy}`);
   }
 }

@@ -31,7 +31,7 @@ it.each([
   const { telemetry } = await afterOneMinuteOf(error);
   expect(telemetry.counts.get('job_failures_total')).toBe(61);
   expect([...telemetry.messages]).toEqual([
-    ['a background job has failed, and is retried', 1],
+    ['a background job failed, and will be retried', 1],
     ["the job 'TTL' keeps failing for cart: broken", 1],
   ]);
 });

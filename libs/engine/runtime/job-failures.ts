@@ -84,7 +84,7 @@ export class JobFailures {
       // A single rejection can be harmless: the job may have lost a race with a client.
       const level = error instanceof OperatingError ? 'info' : 'warn';
       const details = { job, ...(part && { part }), reason: error.message };
-      telemetry.log(level, 'a background job has failed, and is retried', details);
+      telemetry.log(level, 'a background job failed, and will be retried', details);
     }
     const nowMillis = clock.monotonicMillis();
     const failure = parts.get(part) ?? { reportAtMillis: nowMillis + lastingMillis, lastMillis: nowMillis };

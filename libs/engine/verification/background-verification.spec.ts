@@ -287,7 +287,7 @@ describe('the background verification', () => {
     expect(await reportsProgress()).toBe(true);
     world.links.isolate('ap', ['us', 'eu']);
     expect(await reportsProgress()).toBe(false);
-    expect(world.telemetry.get('us')!.messages.has('the verification waits, and repeats a step')).toBe(true);
+    expect(world.telemetry.get('us')!.messages.has('the verification waits, and retries a step')).toBe(true);
     world.links.healAll();
     expect([await reportsProgress(), await reportsProgress()]).toEqual([false, true]);
   });

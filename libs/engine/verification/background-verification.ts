@@ -170,7 +170,7 @@ export class BackgroundVerification implements Runnable {
       for (const finding of findings)
         telemetry.log('error', 'the verification has found a difference', { ...finding });
     if (beginsToWait)
-      telemetry.log('warn', 'the verification waits, and repeats a step', { reason: skipped[0] });
+      telemetry.log('warn', 'the verification waits, and retries a step', { reason: skipped[0] });
     if (mustRepeat) return { ...state, active: { ...active, skipsSinceMillis } };
     if (hasSkipped) telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
     // Recent progress suppresses the alert during a long run. Do not report progress after an incomplete run:

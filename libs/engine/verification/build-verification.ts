@@ -46,7 +46,7 @@ export function buildVerification(
   const serve = async <R extends VerificationMessage>(request: R): Promise<ResponseTo<R['kind']>> => {
     lifecycle.requireServing();
     if (inProgress === requestsMax)
-      throw new OperatingError('overloaded', 'too many verifications run at once');
+      throw new OperatingError('overloaded', 'too many verifications are running at once');
     inProgress += 1;
     try {
       return (await mapStorageErrors(() => respond(context, entityLog, request))) as ResponseTo<R['kind']>;

@@ -7,7 +7,14 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { sleep } from '../ports/clock.js';
-import { findingsMax, type Cause, type Finding, type VerificationRequest } from '../ports/verification.js';
+import {
+  disputedReplayCause,
+  unreadableBaseSnapshotCause,
+  findingsMax,
+  type Cause,
+  type Finding,
+  type VerificationRequest,
+} from '../ports/verification.js';
 import { idBound, logPlace, suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
@@ -230,7 +237,7 @@ export class Comparison {
     if (!next) return undefined;
     // A faulty region that does not advance would make the run endless.
     if (isAfter(next, from)) return { ...at, from: next };
-    this.skipped.push(`${region} does not continue the check of its log`);
+    this.skipped.push(`${region} makes no progress in checking its log`);
     return undefined;
   }
 
@@ -344,7 +351,7 @@ export class Comparison {
       request = { ...request, to, isDeep: false };
       responses = new Map(await regions.ask(request));
     }
-    this.skipped.push(`a region does not read the requested range of ${type.name}`);
+    this.skipped.push(`a region did not read the requested range of ${type.name}`);
     return undefined;
   }
 
@@ -412,9 +419,8 @@ export class Comparison {
   }
 
   /**
-   * Records the finding for one region's result (`result`), given the results of all regions. The cause is
-   * `log` for a damaged event, `row` for a row that differs from the replay, `order` for a replay that
-   * depends on the order of events, and `result` for a replay that differs between regions.
+   * Records the finding for one region's examination, given those of all regions. The comment at `causes`
+   * explains each cause.
    */
   private async recordFinding(
     entity: EntityRef,
@@ -448,16 +454,18 @@ function differingBuckets(responses: readonly DigestsResponse[]): readonly strin
 }
 
 /**
- * The cause to report for one region. It is `result` if the region's replay is not that of a majority, and
- * otherwise the cause that the region found itself.
+ * The cause to report for one region. It is `disputedReplayCause` if no majority shares the region's replay,
+ * and otherwise the cause that the region found itself.
  */
 function causeOf({ cause, replay }: Examined, all: readonly Examined[]): Cause | undefined {
   if (replay === undefined) return cause;
   const replays = all.flatMap((one) => one.replay ?? []);
-  return 2 * replays.filter((one) => one === replay).length > replays.length ? cause : 'result';
+  return 2 * replays.filter((one) => one === replay).length > replays.length ? cause : disputedReplayCause;
 }
+
+const replayInDoubtCauses: ReadonlySet<Cause> = new Set([disputedReplayCause, unreadableBaseSnapshotCause]);
 
 /** Whether the replay itself may be wrong: no majority shares it, or its base snapshot is unreadable. */
 function isReplayInDoubt(cause: Cause): boolean {
-  return cause === 'result';
+  return replayInDoubtCauses.has(cause);
 }

@@ -4,7 +4,7 @@ import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import type { RepairRequest, RepairResult } from '../ports/verification.js';
+import { unreadableBaseSnapshotCause, type RepairRequest, type RepairResult } from '../ports/verification.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
@@ -41,7 +41,7 @@ const restoredMax = 256;
 // `Examined` is what one region has found for an entity. Its `replay` is the digest of the state that its log
 // gives, and its `cause` says what is wrong there.
 const isRowCorrect = ({ cause }: Examined): boolean => cause === undefined;
-const hasUnreadableBaseSnapshot = ({ cause }: Examined): boolean => cause === 'result';
+const hasUnreadableBaseSnapshot = ({ cause }: Examined): boolean => cause === unreadableBaseSnapshotCause;
 
 /** The repair cannot prove that its result would be correct. */
 class RepairRejected extends Error {
@@ -228,8 +228,8 @@ export class Repair {
       );
     throw new RepairRejected(
       baseSnapshot === undefined
-        ? 'its events give another result here; verify with --deep, and compare the code of the regions'
-        : 'the base snapshot of the other regions does not fit its events; if they have compacted fewer events, retry the repair later',
+        ? 'its events give a different result here; verify with --deep, and compare the code of the regions'
+        : 'the base snapshot of the other regions does not match its events; if they have compacted fewer events, retry the repair later',
     );
   }
 

@@ -100,7 +100,7 @@ export class VerificationRuns {
     // A background run also ends if the database has no room for its findings. It would otherwise mark the
     // damaged events as checked, and no later run would return to them.
     const isFull = named.length === findingsMax || (request.newEvents !== undefined && !areStored);
-    if (isFull) skipped.push(`the verification has ended after ${findingsMax} findings`);
+    if (isFull) skipped.push(`the verification stopped after ${findingsMax} findings`);
     const run: Run = {
       named,
       ...(next && !isFull && { position: next }),

@@ -215,7 +215,7 @@ describe('a verification', () => {
     expect(named).toEqual({});
     expect(skipped).toEqual([
       expect.stringContaining('ap has not applied'),
-      expect.stringMatching(/ap was not compared: .*other/),
+      expect.stringMatching(/ap was not compared: .*different options/),
     ]);
   });
 
@@ -263,7 +263,7 @@ describe('a verification', () => {
     const result = await verifyIn(world, 'us', shallow);
     expect([Object.keys(result.found).length, result.skipped]).toEqual([
       1_000,
-      ['the verification has ended after 1000 findings'],
+      ['the verification stopped after 1000 findings'],
     ]);
   });
 

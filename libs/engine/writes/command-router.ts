@@ -310,7 +310,7 @@ export class CommandRouter {
       throw new OperatingError('internal', `the owner of a shard answered a command with '${response.kind}'`);
     } catch (error) {
       if (!(error instanceof PeerUnavailable)) throw error;
-      const detail = `the owner of shard ${shard} in ${log.identity.region} does not answer`;
+      const detail = `the owner of shard ${shard} in ${log.identity.region} does not respond`;
       throw new OperatingError('owner_moved', detail, { cause: error });
     }
   }

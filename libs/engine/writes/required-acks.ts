@@ -32,7 +32,7 @@ export function requiredAcks(
       // acks, and the retry of the function could then have another result.
       const required = strongAcks(acks, run ? 'majority' : types.get(type)?.acks, regions);
       if (required) return required;
-      const subject = run ? 'a transaction function' : `${type} is strong: a write of it`;
+      const subject = run ? 'a transaction function' : `${type} is strong: a write to it`;
       const detail = `${subject} cannot ask for acks '${acks}', which is less than a majority`;
       throw new OperatingError('acks_not_available', detail);
     });
@@ -40,5 +40,5 @@ export function requiredAcks(
   }
   const needed = othersNeeded(acks ?? 'local', regions);
   if (needed !== undefined) return { needed, isEarly: false };
-  throw new OperatingError('acks_not_available', `acks '${acks}' needs more than the configured regions`);
+  throw new OperatingError('acks_not_available', `acks '${acks}' needs more regions than are configured`);
 }

@@ -38,7 +38,7 @@ export function validateCommand(command: Command, rules: CommandRules): void {
       throw rejection(
         'unknown_field',
         `${pathOf(command, index)}/operations/${colonAt}/field`,
-        'the name of a field has no colon',
+        'a field name must not contain a colon',
       );
     // Internal operations are rejected for any field, also an unknown one: the process that decides the
     // command may know it.
@@ -79,7 +79,7 @@ function validateParts(command: Command, { types }: CommandRules): void {
     if (!isEntityRef(entity))
       throw new OperatingError(
         'too_large',
-        `an entity id has at most ${entityIdLengthMax} UTF-16 code units`,
+        `an entity id must not exceed ${entityIdLengthMax} UTF-16 code units`,
       );
   if (command.run) checkRun(command.run, isCheck(command) ? [] : parts, types);
   if (command.also && isAtomic) checkAtomicChange(parts, types);
@@ -95,7 +95,10 @@ function checkRun(run: TransactionRun, written: readonly CommandPart[], types: E
     ...run.reads.map(({ entity }, index) => ({ entity, path: pathOfRead(index) })),
   ];
   if (new Set(named.map(({ entity }) => entityKey(entity))).size > groupSizeMax)
-    throw new OperatingError('too_large', `a transaction reads and writes at most ${groupSizeMax} entities`);
+    throw new OperatingError(
+      'too_large',
+      `a transaction can read and write at most ${groupSizeMax} entities`,
+    );
   for (const { entity, path } of named) {
     const key = partitionKeyOf(entity, types, path);
     if (key === run.partitionKey) continue;
@@ -110,7 +113,10 @@ function checkRun(run: TransactionRun, written: readonly CommandPart[], types: E
  */
 function checkAtomicChange(parts: readonly CommandPart[], types: EntityTypes): void {
   if (parts.length > groupSizeMax)
-    throw new OperatingError('too_large', `an atomic change has at most ${groupSizeMax} entities`);
+    throw new OperatingError(
+      'too_large',
+      `an atomic change must not have more than ${groupSizeMax} entities`,
+    );
   const keys = new Set<string>();
   const indexes = new Map<string, number>();
   for (const [index, { entity }] of parts.entries()) {
@@ -160,7 +166,7 @@ export function checkMutationId(
   if (id.length === 0 || id.length > mutationIdLengthMax || !isWellFormed(id))
     throw new OperatingError(
       'invalid_mutation_id',
-      `a mutation id has 1 to ${mutationIdLengthMax} characters`,
+      `a mutation id must have 1 to ${mutationIdLengthMax} characters`,
     );
   const origin = originOf(id);
   // An idempotency key that the client has chosen contains no time, so its age is unknown.

@@ -98,5 +98,5 @@ it('a region whose certificate has expired reports it, and calls the other regio
       expect((await readLinks(client)).map(({ failure }) => failure)).toEqual([null]);
     await writeStrongNotes();
   });
-  expect(harness.logLines().join()).not.toContain('starts again');
+  expect(harness.logLines().join()).not.toContain('the process is restarting');
 }, 300_000);

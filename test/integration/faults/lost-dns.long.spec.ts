@@ -227,7 +227,7 @@ describe('the name of Postgres', () => {
     const us = await deploy(context);
     us.names.silent.add('.us.test');
     const started = await us.start('main.js');
-    await waitFor(started, () => started.output.err.includes('the database does not respond yet'));
+    await waitFor(started, () => started.output.err.includes('the database is not responding yet'));
     expect(started.output.err).toMatch(/host name postgres\.us\.test does not resolve.*check the DNS record/);
   });
 });

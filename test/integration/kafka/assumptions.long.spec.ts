@@ -299,7 +299,7 @@ describe('credentials that are renewed', () => {
       });
       for (const door of [broker.scramDoor, us.door, eu.door]) door.breakConnections();
       await expectReplication('after');
-      expect(processes.flatMap((one) => one.complaints()).join()).not.toContain('starts again');
+      expect(processes.flatMap((one) => one.complaints()).join()).not.toContain('the process is restarting');
     },
   );
 

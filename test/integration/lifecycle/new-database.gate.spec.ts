@@ -202,7 +202,7 @@ it.concurrent(
     await second.hasStopped('de');
     expect(await second.atoll('region', 'join', 'de', '--apply')).toEqual({
       code: 4,
-      out: expect.stringMatching(/gets new records of de~.*its own ATOLL_DEPLOYMENT/),
+      out: expect.stringMatching(/is receiving new records from de~.*its own ATOLL_DEPLOYMENT/),
     });
 
     // "Test a backup" in docs/operating/backups.md.

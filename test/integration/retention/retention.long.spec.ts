@@ -112,7 +112,7 @@ it(
     const daysAway = historyDays + 1;
     const isHeld = async (): Promise<boolean> => {
       await endDay(databases.slice(0, 2));
-      return JSON.stringify(await readTopology(harness.client('us'))).includes('region ap is away');
+      return JSON.stringify(await readTopology(harness.client('us'))).includes('region ap is unreachable');
     };
     for (let day = 0; day < daysAway; day += 1) {
       await addTea('us');

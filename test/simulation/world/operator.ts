@@ -333,7 +333,7 @@ export class Operator {
     const name = `region join ${region}${statement.notRestored === true ? ' --not-restored' : ''}`;
     const result = await this.run(region, name, ({ join }) => join(true, statement));
     if (!(result instanceof OperatingError) || memory !== world.database(region).memory) return;
-    const forked = /other events of (\w+)~/.exec(result.message)?.[1];
+    const forked = /has different events of (\w+)~/.exec(result.message)?.[1];
     if (forked === region) return this.endFork(region);
     if (result.message.includes('have different events'))
       return this.rebuild(

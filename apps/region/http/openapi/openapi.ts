@@ -45,7 +45,7 @@ const responseHeaders = {
     description: 'Upper bound on the staleness of the returned entities, if known',
     schema: text,
   },
-  ETag: { description: 'Version of the entity, if the response concerns one entity', schema: text },
+  ETag: { description: 'Version of the entity, if the response is about a single entity', schema: text },
 };
 
 /** Describes the table of operations. */

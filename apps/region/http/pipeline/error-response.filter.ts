@@ -63,7 +63,7 @@ function frameworkError(exception: HttpException, request: ApiRequest): Operatin
   const status = exception.getStatus();
   if (status === 404 || status === 405) return routeNotFound(request);
   if (status === 413) {
-    const detail = `A body may have ${bodyBytesMax} bytes, and that of a batch ${batchBodyBytesMax}.`;
+    const detail = `The body must not exceed ${bodyBytesMax} bytes, or ${batchBodyBytesMax} for a batch.`;
     return new OperatingError('too_large', detail);
   }
   if (status === 415) return new OperatingError('invalid_request', 'Send the body as application/json.');

@@ -142,7 +142,7 @@ function invalidPath({ code, message }: FastifyError): OperatingError {
 function parserError(code: string | undefined): OperatingError {
   switch (code) {
     case 'HPE_HEADER_OVERFLOW':
-      return new OperatingError('too_large', `The headers may have ${headerBytesMax} bytes together.`);
+      return new OperatingError('too_large', `The headers must not exceed ${headerBytesMax} bytes in total.`);
     case 'ERR_HTTP_REQUEST_TIMEOUT':
       return tooSlow();
     case 'HPE_INVALID_METHOD':

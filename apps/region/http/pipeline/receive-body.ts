@@ -16,7 +16,7 @@ export function receiveBody(
   payload: IncomingMessage,
 ): Promise<Buffer> {
   const tooLarge = (): OperatingError =>
-    new OperatingError('too_large', `The body may have ${bodyLimit} bytes.`);
+    new OperatingError('too_large', `The body must not exceed ${bodyLimit} bytes.`);
   if (Number(headers['content-length']) > bodyLimit) return Promise.reject(tooLarge());
   const parts: Buffer[] = [];
   let bytes = 0;

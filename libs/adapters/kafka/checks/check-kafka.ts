@@ -53,7 +53,7 @@ export function findingsOf(region: string, reports: ReadonlyMap<string, ClusterR
   const shared: Finding = {
     cause: 'shared-cluster',
     severity: 'warning',
-    problem: `the addresses of ${sharing.join(' and ')} in ATOLL_KAFKA lead to the same cluster. Events are stored there twice, and these regions lose their Kafka together`,
+    problem: `the addresses of ${sharing.join(' and ')} in ATOLL_KAFKA lead to the same cluster. Events are stored there twice, and one Kafka outage affects all of these regions`,
     remedy: 'give each region a cluster of its own, and correct ATOLL_KAFKA',
   };
   const others = findings.filter(({ cause }) => cause !== 'foreign-heartbeats' && cause !== 'no-heartbeats');
@@ -273,7 +273,7 @@ async function checkAddress(
     severity: 'error',
     problem: `broker ${broker.nodeId} advertises the address ${addressOf(broker)}, which ${there ? 'leads to another cluster' : 'cannot be reached'} from here`,
     remedy:
-      'set advertised.listeners of the broker to an address that this region reaches, and that its certificate has. Or name another listener in ATOLL_KAFKA',
+      "set advertised.listeners of the broker to an address that this region can reach and that is in the broker's certificate. Or use another listener in ATOLL_KAFKA",
   };
 }
 
@@ -387,8 +387,7 @@ function shardCountFinding({ region, shards }: KafkaSettings, other: HeartbeatOr
     cause: 'shard-count',
     severity: 'error',
     problem: `${other.region} has ${other.shardCount} shards and ${region} has ${shards}, so they cannot store each other's events`,
-    remedy:
-      'set the same ATOLL_SHARDS in all regions, and start the region that changes with an empty database',
+    remedy: 'set the same ATOLL_SHARDS in all regions, and start the changed region with an empty database',
   };
 }
 

@@ -141,7 +141,8 @@ function isBlocking({ cause, severity }: Finding): boolean {
 
 const tooFewReplicas = {
   problem: 'the cluster rejects records, because fewer replicas are in sync than min.insync.replicas',
-  remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
+  remedy:
+    'start the missing brokers. If all are running, set min.insync.replicas below the replication factor',
 };
 
 /** The problem and the remedy for each error code with which Kafka rejects a request. */
@@ -156,8 +157,7 @@ const rejections: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> 
   NOT_ENOUGH_REPLICAS_AFTER_APPEND: tooFewReplicas,
   INVALID_RECORD: {
     problem: 'the cluster rejects records as invalid',
-    remedy:
-      'switch off the validation of schemas for the topics of Atoll. The log of the broker names the reason',
+    remedy: "turn off schema validation for Atoll's topics. The broker's log shows the reason",
   },
   TOPIC_AUTHORIZATION_FAILED: {
     problem: 'the account does not have the permission Read or Write on a topic',
@@ -178,6 +178,6 @@ function failureFinding(operation: Operation, error: unknown): Finding {
     severity: 'warning',
     problem: `the brokers respond, but this region cannot ${operation}: ${messageOf(error).replace(/\.$/, '')}`,
     remedy:
-      'look at the log and the load of the brokers, at the quotas of the account, at socket.request.max.bytes, and at the bandwidth of the network',
+      "check the logs and load of the brokers, the account's quotas, socket.request.max.bytes, and the network bandwidth",
   };
 }

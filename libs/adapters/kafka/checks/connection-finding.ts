@@ -68,7 +68,7 @@ async function saslFinding(clientId: string, { brokers, tls, sasl }: Cluster): P
       sasl &&
       security(
         'ATOLL_KAFKA_SASL has credentials, but this listener of the brokers has no SASL',
-        `name the listener with SASL in ATOLL_KAFKA, or take this cluster out of ATOLL_KAFKA_SASL, ${restart}`,
+        `use the listener with SASL in ATOLL_KAFKA, or remove this cluster from ATOLL_KAFKA_SASL, ${restart}`,
       )
     );
   const list = offered.join(', ');
@@ -76,12 +76,12 @@ async function saslFinding(clientId: string, { brokers, tls, sasl }: Cluster): P
   if (usable.length === 0)
     return security(
       `the brokers require credentials with a SASL mechanism that Atoll does not support: ${list}`,
-      'enable SCRAM, PLAIN, OAUTHBEARER or client certificates on a listener of the brokers, and name it in ATOLL_KAFKA',
+      'enable SCRAM, PLAIN, OAUTHBEARER or client certificates on a listener of the brokers, and use that listener in ATOLL_KAFKA',
     );
   const remedy = `set ATOLL_KAFKA_SASL with the mechanism ${usable.join(' or ')}, ${restart}`;
   if (!sasl) return security(`the brokers require credentials (SASL with ${list}), and none are set`, remedy);
   if (usable.includes(sasl.mechanism)) return undefined;
-  return security(`the brokers do not accept the SASL mechanism ${sasl.mechanism}, but ${list}`, remedy);
+  return security(`the brokers do not accept the SASL mechanism ${sasl.mechanism}, only ${list}`, remedy);
 }
 
 /** @param outcome of a greeting with the configured `tls` */
@@ -93,7 +93,7 @@ async function tlsFinding(
   if (outcome.kind === 'untrusted')
     return security(
       `the TLS certificate of ${address} is not accepted: ${outcome.reason}`,
-      `name the authority that signs it as ca in ATOLL_KAFKA_TLS, ${restart}. The certificate must be valid now, and have the host name of ATOLL_KAFKA`,
+      `set the CA that signed it as ca in ATOLL_KAFKA_TLS, ${restart}. The certificate must be valid now, and have the host name of ATOLL_KAFKA`,
     );
   if (outcome.kind === 'alert')
     return security(
@@ -105,10 +105,10 @@ async function tlsFinding(
   if (tls && kind === 'kafka')
     return security(
       `ATOLL_KAFKA_TLS is set, but ${address} has no TLS`,
-      `name the listener with TLS in ATOLL_KAFKA, or take this cluster out of ATOLL_KAFKA_TLS, ${restart}`,
+      `use the listener with TLS in ATOLL_KAFKA, or remove this cluster from ATOLL_KAFKA_TLS, ${restart}`,
     );
   if (!tls && (kind === 'kafka' || kind === 'untrusted' || kind === 'alert'))
     return security(`${address} requires TLS`, `set ATOLL_KAFKA_TLS for this cluster, ${restart}`);
   if (outcome.kind === 'closed') return undefined;
-  return security(`the server at ${address} is no Kafka broker`, `correct ATOLL_KAFKA, ${restart}`);
+  return security(`the server at ${address} is not a Kafka broker`, `correct ATOLL_KAFKA, ${restart}`);
 }

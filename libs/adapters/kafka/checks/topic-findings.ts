@@ -98,9 +98,9 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
     (names, { shape, partitions }) => ({
       cause: 'added-partitions',
       severity: 'warning',
-      problem: `${names}: ${partitions.length} partitions for ${shape.partitions} shards. The further partitions stay empty`,
+      problem: `${names}: ${partitions.length} partitions for ${shape.partitions} shards. The extra partitions stay empty`,
       remedy:
-        'nothing has to be done if ATOLL_SHARDS is the same in all regions. To end this warning, delete the topic while the regions have converged, and let Atoll create it again',
+        'no action is needed if ATOLL_SHARDS is the same in all regions. To clear this warning, delete the topic once the regions have converged, and let Atoll create it again',
     }),
   );
   for (const setting of ['max.message.bytes', 'segment.bytes'])
@@ -117,7 +117,7 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
     (names) => ({
       cause: 'compaction',
       severity: 'warning',
-      problem: `${names}: cleanup.policy has compact, so Kafka deletes events that have the same key. A region fetches them from the others, but a restore of all regions loses them`,
+      problem: `${names}: cleanup.policy includes compact, so Kafka deletes events that have the same key. A region fetches them from the others, but a restore of all regions loses them`,
       remedy: 'set cleanup.policy=delete with kafka-configs.sh',
     }),
   );
@@ -159,7 +159,7 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
     (names) => ({
       cause: 'unclean-election',
       severity: 'warning',
-      problem: `${names}: unclean.leader.election.enable lets a replica lead that is missing acknowledged records`,
+      problem: `${names}: unclean.leader.election.enable lets a replica become leader even if it is missing acknowledged records`,
       remedy: 'set unclean.leader.election.enable=false with kafka-configs.sh',
     }),
   );
@@ -168,7 +168,7 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
     (names) => ({
       cause: 'one-replica',
       severity: 'warning',
-      problem: `${names}: the replication factor is 1, so the restart of one broker interrupts Kafka, and its loss loses records`,
+      problem: `${names}: the replication factor is 1, so the restart of one broker interrupts Kafka, and losing that broker loses records`,
       remedy:
         'add replicas with kafka-reassign-partitions.sh, and set ATOLL_KAFKA_REPLICATION_FACTOR for new topics',
     }),
@@ -177,7 +177,8 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
     cause: 'replicas',
     severity: 'warning',
     problem: `${names}: a partition has no leader, or fewer replicas in sync than min.insync.replicas`,
-    remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
+    remedy:
+      'start the missing brokers. If all are running, set min.insync.replicas below the replication factor',
   }));
   return findings;
 }
@@ -205,9 +206,9 @@ export function publicTopicFindings(
     `${name}: ${found} partitions for ${shards} shards. ${
       found < shards
         ? 'Each added partition moves entities to another partition, and consumers then read their records out of order'
-        : 'The further partitions stay empty. If the topic had fewer partitions than shards before, consumers read the records of an entity out of order'
+        : 'The extra partitions stay empty. If the topic had fewer partitions than shards before, consumers read the records of an entity out of order'
     }`,
-    `do not add partitions. Nothing else has to be done if none were added. To end this warning, ${recreate}`,
+    `do not add partitions. No other action is needed if none were added. To clear this warning, ${recreate}`,
   );
 }
 

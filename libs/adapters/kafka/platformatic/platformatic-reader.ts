@@ -82,7 +82,7 @@ async function partitionsToRead(client: ClusterClient, options: ReaderOptions): 
 
 function rejectErrors({ errorCode, partitions }: FetchResponse): void {
   const code = errorCode || partitions.find((partition) => partition.errorCode !== 0)?.errorCode;
-  if (code) throw new Error('a broker rejects a fetch', { cause: new ProtocolError(code, null) });
+  if (code) throw new Error('a broker rejected a fetch', { cause: new ProtocolError(code, null) });
 }
 
 function keyOf(topicId: string, partition: number): string {

@@ -94,7 +94,7 @@ export async function unpackRows(page: string): Promise<{ readonly table: string
   const packed = Buffer.from(page.slice(at + 1), 'base64');
   const rows = await promisify(gunzip)(packed, { maxOutputLength: copiedPageBytesMax }).catch(
     (cause: unknown) => {
-      throw new LogUnavailable('the source has sent a page that is damaged or too large', { cause });
+      throw new LogUnavailable('the source sent a page that is damaged or too large', { cause });
     },
   );
   return { table: page.slice(0, at), rows: rows.toString() };

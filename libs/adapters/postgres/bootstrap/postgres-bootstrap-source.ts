@@ -72,7 +72,7 @@ export class PostgresBootstrapSource implements BootstrapSource {
     return new Promise((resolve, reject) => {
       const open = async (): Promise<void> => {
         await earlier?.ended;
-        if (signal.aborted) throw new LogUnavailable('the snapshot has ended before it was opened');
+        if (signal.aborted) throw new LogUnavailable('the snapshot ended before it was opened');
         const own = this.connect();
         await own
           .transaction((client) => this.hold(client, region, signal, resolve), 'repeatable read read only')

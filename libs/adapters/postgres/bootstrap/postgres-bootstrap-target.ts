@@ -138,7 +138,7 @@ async function storeRows(client: ClientBase, step: number, page: string): Promis
   const { table: name, rows } = await unpackRows(page);
   if (name === compactedEvents) return void (await client.query(deleteGaps, [rows]));
   const table = (await copiedTables(client)).find((one) => one.name === name);
-  if (!table) throw new LogUnavailable(`the source has sent the table '${name}', which is not copied`);
+  if (!table) throw new LogUnavailable(`the source sent the table '${name}', which is not copied`);
   if (storedLast.has(name))
     await client.query('insert into atoll.bootstrap_page (step, table_name, rows) values ($1, $2, $3)', [
       step,

@@ -118,7 +118,7 @@ test('a region starts with warnings, and reports them', async () => {
     { severity: 'warning', problem: expect.stringMatching(/confirms commits without a standby/) },
     {
       severity: 'warning',
-      problem: expect.stringMatching(/free connections, but a further process needs 10/),
+      problem: expect.stringMatching(/free connections, but an additional process needs 10/),
     },
   ]);
 });

@@ -208,7 +208,7 @@ function* serverProblems(facts: Facts): Iterable<DatabaseProblem> {
   if (facts.is_standby)
     yield error(
       'the Postgres server is a standby, which is read-only',
-      'let ATOLL_POSTGRES_URL lead to the primary, or promote the standby',
+      'point ATOLL_POSTGRES_URL at the primary, or promote the standby',
     );
   else if (facts.is_read_only)
     yield error(
@@ -217,7 +217,7 @@ function* serverProblems(facts: Facts): Iterable<DatabaseProblem> {
     );
   if (!facts.has_autovacuum)
     yield warning(
-      'Postgres does not vacuum, so its tables grow with each commit and get slow',
+      'Postgres does not vacuum, so its tables grow with each commit and become slow',
       'set autovacuum = on and track_counts = on',
     );
 }
@@ -281,7 +281,7 @@ function* connectionProblems(facts: Facts, { connections }: DatabaseNeeds): Iter
     );
   else if (facts.connections_free + 1 < connections)
     yield warning(
-      `Postgres has ${Math.max(0, facts.connections_free)} free connections, but a further process needs ${connections}`,
+      `Postgres has ${Math.max(0, facts.connections_free)} free connections, but an additional process needs ${connections}`,
       remedy,
     );
 }

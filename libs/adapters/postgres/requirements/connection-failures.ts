@@ -57,19 +57,19 @@ const causes: readonly (ConnectionAdvice & { readonly code?: string; readonly te
   },
   {
     text: /unsupported startup parameter/,
-    remedy: 'remove it from ATOLL_POSTGRES_URL or PGOPTIONS: Atoll sets all that it needs by itself',
+    remedy: 'remove it from ATOLL_POSTGRES_URL or PGOPTIONS: Atoll sets the options that it needs',
     isLasting: true,
   },
   {
     code: '53300',
     text: /no more connections allowed/,
     remedy:
-      'other clients hold the connections of the server: give their roles a limit, with "alter role NAME connection limit 10", and let only known hosts connect',
+      'other clients hold the connections of the server: give their roles a limit, with "alter role NAME connection limit 10", and allow connections only from known hosts',
     isLasting: false,
   },
   {
     code: '25006',
-    remedy: 'let ATOLL_POSTGRES_URL lead to the primary, or promote the standby',
+    remedy: 'point ATOLL_POSTGRES_URL at the primary, or promote the standby',
     isLasting: false,
   },
   {
@@ -88,7 +88,7 @@ export function adviceFor(error: unknown, url: string): ConnectionAdvice {
     return { remedy: grantFor(error as pg.DatabaseError, url), isLasting: true };
   return (
     causes.find((cause) => (code !== undefined && cause.code === code) || cause.text?.test(message)) ?? {
-      remedy: 'check that Postgres runs, and its host and port in ATOLL_POSTGRES_URL',
+      remedy: 'check that Postgres is running, and check its host and port in ATOLL_POSTGRES_URL',
       isLasting: false,
     }
   );

@@ -86,7 +86,7 @@ function problemOf(thrown: unknown): DeploymentProblem {
   if (thrown instanceof ConnectionFailed) return error(thrown.problem, thrown.advice.remedy);
   if (thrown instanceof DatabaseRejected)
     return error(thrown.message, 'check that ATOLL_POSTGRES_URL leads to the database of this region');
-  return error(`the check has failed: ${messageOf(thrown)}`, 'look at the log of Postgres');
+  return error(`the check failed: ${messageOf(thrown)}`, 'check the Postgres log');
 }
 
 /** @throws DatabaseRejected */
@@ -97,7 +97,9 @@ async function inspectContent(
 ): Promise<DatabaseReport> {
   const server = await readServerIdentity(client);
   const isWithheld = server.systemIdentifier === '0' || server.timeline === 0;
-  const facts = isWithheld ? ['it withholds its identity, so a failover is checked like a restart'] : [];
+  const facts = isWithheld
+    ? ['the server does not expose its identity, so a failover is checked like a restart']
+    : [];
   const pending = (await pendingMigrations(client, steps)).length;
   if (pending === steps.length) return { ...nothing, facts: [...facts, 'empty until the first start'] };
   if (pending > 0) facts.push(`the next start applies ${pending} migrations`);

@@ -130,7 +130,7 @@ export function decideIncrement(
 ): Decision<CounterChange> {
   const by = wrongArguments(operation, ['by']) ?? integerArgument(operation, 'by', 'An increment');
   if (typeof by !== 'number') return by;
-  if (leavesRange(value, by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
+  if (leavesRange(value, by)) return outOfRange('/by', 'The sum would be outside ±(2^53−1).');
   return { kind: 'accepted', change: { by }, carried: totalBefore(increments, dot) };
 }
 

@@ -158,7 +158,7 @@ function decideWholeValue(
   const hasReadBase = wholeValues.every(({ dot }) => wasRead(dot));
   if (!hasReadIncrements && !hasReadBase) return changedSinceRead;
   if (hasReadIncrements && hasReadBase && change.to < exactValue(state))
-    return invalidValue('', `A ${name} only grows, and it is ${exactValue(state)} already.`);
+    return invalidValue('', `A ${name} can only grow, and it is already ${exactValue(state)}.`);
   const readIncrements = hasReadIncrements ? sumOf(increments) : change.to - change.by - baseOf(state);
   return { kind: 'accepted', change, carried: readIncrements > 0 ? encodeSum(readIncrements) : undefined };
 }

@@ -179,7 +179,10 @@ function decide({ name, schema, has, storedFor }: DecidingSet, operation: Operat
     return { kind: 'accepted', change: { op, element: checked.value } };
   // Elements that an earlier version of the value schema accepted can be removed.
   if (op === 'remove' && has(element)) return { kind: 'accepted', change: { op, element } };
-  const detail = checked.kind === 'invalid' ? checked.message : 'The value schema returns no scalar.';
+  const detail =
+    checked.kind === 'invalid'
+      ? checked.message
+      : 'The value schema must return a string, a number or a boolean.';
   return invalidValue('/element', detail);
 }
 

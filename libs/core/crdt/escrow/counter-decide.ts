@@ -114,7 +114,7 @@ function decideCreation(context: Context, operation: Operation): CounterAction |
   const { escrow, initial, bounds, cluster, stamp } = context;
   const added = wrongArguments(operation, ['by']) ?? readAmount(operation, 'by');
   if (typeof added !== 'number') return added;
-  if (leavesRange(context, added)) return outOfRange('/by', 'The value would leave ±(2^53−1).');
+  if (leavesRange(context, added)) return outOfRange('/by', 'The value would be outside ±(2^53−1).');
   const by = added + (escrow.creations.find(({ dot }) => sameDot(dot, stamp.dot))?.by ?? 0);
   const claimer = bounds.max === undefined ? undefined : escrow.claims[0]?.actor;
   const needsEscrow = claimer !== undefined || (bounds.max !== undefined && by > initial.increment);
@@ -123,7 +123,7 @@ function decideCreation(context: Context, operation: Operation): CounterAction |
   const regions = cluster.sharingRegions;
   if (!regions)
     return notYetStable(
-      'A creation divides its units among the regions, and they are agreeing on who takes part after a join, a removal or an upgrade. That needs all of them. Retry later.',
+      'A new counter divides its units among the regions. After a join, a removal or an upgrade, all regions must first agree on which of them take part. Retry later.',
     );
   return { kind: 'create', by, regions, ...(claimer !== undefined && { claimer }) };
 }
@@ -137,7 +137,7 @@ function decideMove(context: Context, operation: Operation, kind: EscrowSide): C
   const shortage = needsEscrow ? checkBalance(context, kind, by) : undefined;
   if (shortage) return shortage;
   if (kind === 'increment' && leavesRange(context, by)) {
-    return outOfRange('/by', 'The value would leave ±(2^53−1).');
+    return outOfRange('/by', 'The value would be outside ±(2^53−1).');
   }
   return { kind, by };
 }
@@ -229,7 +229,10 @@ function decideSettlement(
   const id = operation.reservation;
   const dot = typeof id === 'string' ? parseDot(id)?.dot : undefined;
   if (dot === undefined) {
-    return invalidValue('/reservation', 'Expected the dot that the reserving change was answered with.');
+    return invalidValue(
+      '/reservation',
+      'Expected the dot from the response to the change that made the reservation.',
+    );
   }
   if (!stamp.isStrong && !sameRegion(dot.actor, stamp.dot.actor)) {
     const region = regionOf(dot.actor);

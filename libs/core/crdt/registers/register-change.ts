@@ -19,7 +19,7 @@ export function decideSet(
   if (wrong) return wrong;
   const value = operation.value as Json;
   if (!isStorable(value))
-    return invalidValue('/value', 'The value has U+0000, a lone surrogate or an infinite number.');
+    return invalidValue('/value', 'The value contains U+0000, a lone surrogate or an infinite number.');
   if (!schema || value === null) return { kind: 'accepted', change: { value } };
   const checked = checkValue(schema, value, stored);
   if (checked.kind === 'invalid') return invalidValue(`/value${checked.path}`, checked.message);

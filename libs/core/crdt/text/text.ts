@@ -170,7 +170,7 @@ function decideSplice(state: TextState, operation: Operation, stamp: DecisionSta
   if (creation) return creation;
   const compared = isVersion2 ? compareSplice(content, splice, stamp) : undefined;
   const result = placesToUpdate(content, regionClientOf(dot.actor), compared?.places ?? [splice]);
-  if (result === 'long') return invalidValue('/insert', `An update is at most ${updateBytesMax} bytes.`);
+  if (result === 'long') return invalidValue('/insert', `An update must not exceed ${updateBytesMax} bytes.`);
   if (typeof result === 'string') return tooLarge(splice.insert === '' ? '/delete' : '/insert', result);
   const { update, steps } = result;
   if (!compared) return { kind: 'accepted', change: { update }, steps };
@@ -236,7 +236,8 @@ function readSplice(operation: Operation): Place | Rejection {
   if (typeof remove !== 'number' || remove < 0)
     return invalidValue('/delete', 'Expected a non-negative integer.');
   if (typeof insert !== 'string') return invalidValue('/insert', 'Expected a string.');
-  if (!isWellFormed(insert)) return invalidValue('/insert', 'The string has U+0000 or a lone surrogate.');
+  if (!isWellFormed(insert))
+    return invalidValue('/insert', 'The string contains U+0000 or a lone surrogate.');
   return { index, remove, insert };
 }
 
@@ -259,14 +260,14 @@ function decideUpdate(state: TextState, operation: Operation): Decision<TextChan
   return { kind: 'accepted', change: { update, base64 }, steps };
 }
 
-const howToContinue = 'copy the text to an entity with a new id. A delete of the entity frees nothing';
+const howToContinue = 'copy the text to an entity with a new id. Deleting the entity frees no space';
 
 const excessDetails: Readonly<Record<Excess, string>> = {
-  items: `A text has at most ${itemsMax} runs of characters, deleted ones included. Delete in fewer places at a time, or ${howToContinue}.`,
-  clients: `A text has edits of at most ${clientsMax} yjs client ids. To continue, ${howToContinue}.`,
+  items: `A text must not have more than ${itemsMax} runs of characters, deleted ones included. Delete in fewer places at a time, or ${howToContinue}.`,
+  clients: `A text must not have edits from more than ${clientsMax} yjs client ids. To continue, ${howToContinue}.`,
   competing:
     'Too many insertions compete for the same places of the text. Insert elsewhere, or continue in another entity.',
-  steps: 'The update takes too much work. Send its edits in several requests.',
+  steps: 'The update is too expensive to apply. Send its edits in several requests.',
 };
 
 function tooLarge(path: string, excess: Excess): Rejection {
@@ -278,7 +279,7 @@ function rejectionOf(result: Misfit): Rejection {
     case 'forked':
       return invalidValue(
         '/update',
-        'The update has other characters for known item ids. Do not use one yjs client id for two documents.',
+        'The update has different characters for known item ids. Give each document its own yjs client id.',
       );
     case 'foreign':
       return invalidValue('/update', 'The update uses a yjs client id that is reserved for a region.');

@@ -54,15 +54,15 @@ export function bootstrapHandlers(context: RegionContext, { lifecycle, proofs }:
   ): Promise<T> {
     if (source !== undefined && source !== identity.actor) throw otherDatabase();
     if (lifecycle.isStopped)
-      throw new OperatingError('unavailable', 'it has stopped, or bootstraps its own database');
+      throw new OperatingError('unavailable', 'it has stopped, or is bootstrapping its own database');
     if (format !== log.bootstrapSource.format)
       throw new OperatingError(
         'precondition_failed',
-        'it has another database schema or number of shards. Both regions need the same release and the same ATOLL_SHARDS',
+        'it has a different database schema or number of shards. Both regions need the same release and the same ATOLL_SHARDS',
       );
     const requests = inProgress.get(region) ?? 0;
     if (requests >= requestsPerRegionMax)
-      throw new OperatingError('overloaded', 'it still works on earlier requests of this region');
+      throw new OperatingError('overloaded', 'it is still working on earlier requests from this region');
     inProgress.set(region, requests + 1);
     try {
       const result = await work();

@@ -79,7 +79,7 @@ it('bootstraps only after the command, shows its progress, and can pass on the e
     waitsFor: ['ap'],
   });
   expect(world.region('eu').lifecycle.rejection?.message).toMatch(
-    /bootstraps its database from ap.*It has 8 events/,
+    /is bootstrapping its database from ap.*It has 8 events/,
   );
   expect(await world.run(world.guarded('eu').join(true))).toMatchObject({
     state: 'joining',
@@ -181,7 +181,7 @@ it('gives up a page that its source never ends', async () => {
       : request(region, payload);
   await loseDatabase(world);
   await world.clock.until(() => sent(world, 'bootstrap-tables').length > 2, 'eu has asked again');
-  expect(world.region('eu').lifecycle.rejection?.message).toContain('a page without an end');
+  expect(world.region('eu').lifecycle.rejection?.message).toContain('a page that never ends');
 });
 
 it('gives up a removed source, although a region with an empty database does not know the removal', async () => {
@@ -202,7 +202,7 @@ it('offers the removal of its source only after the steps have failed for a minu
   await untilTables(world);
   world.changedResponses.set('ap', () => encodeResponse({ kind: 'snapshot-closed' }, testHashing));
   const message = (): string => world.region('eu').lifecycle.rejection?.message ?? '';
-  await world.clock.until(() => message().includes('has failed'), 'a step has failed');
+  await world.clock.until(() => message().includes('The last step failed'), 'a step has failed');
   expect(message()).not.toContain('region remove');
   await world.clock.advance(62_000);
   expect(message()).toContain('atoll region remove ap');

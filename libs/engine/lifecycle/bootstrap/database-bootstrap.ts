@@ -118,7 +118,7 @@ export class DatabaseBootstrap {
       } catch (error) {
         if (!isTransient(error)) throw error;
         if (error.message !== this.problem)
-          telemetry.log('warn', 'a step of the bootstrap has failed', { error });
+          telemetry.log('warn', 'a step of the bootstrap failed', { error });
         if (this.problem === undefined) this.failedMillis = clock.monotonicMillis();
         this.problem = error.message;
       }
@@ -198,7 +198,7 @@ export class DatabaseBootstrap {
     } as const;
     const page = await this.request(region, request);
     if (regionOf(page.source) !== region)
-      throw new OperatingError('invalid_request', `it has responded as ${page.source}`);
+      throw new OperatingError('invalid_request', `it responded as ${page.source}`);
     const events = page.parts.map(({ rows, proof }) => ({
       rows,
       proof: proof === undefined ? undefined : this.parts.hashing.fromBase64Url(proof),
@@ -224,7 +224,7 @@ export class DatabaseBootstrap {
       const page = await this.request(region, { ...request, offset: tables.length });
       tables += page.rows;
       if (tables.length > copiedPageBytesMax || (page.isPartial && page.rows === ''))
-        throw new OperatingError('too_large', 'it sends a page without an end');
+        throw new OperatingError('too_large', 'it sent a page that never ends');
       if (page.isPartial) continue;
       const next: BootstrapStage =
         page.next === undefined
