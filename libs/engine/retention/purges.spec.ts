@@ -405,6 +405,32 @@ describe('the history of a purged entity', () => {
   });
 });
 
+describe('a running feed', () => {
+  it.each([
+    ['in memory', {}],
+    ['compacted', { feedRingBytesMax: 1 }],
+  ])('reports missed deletes if its consumer stalls until a purge, with the events %s', async (_, limits) => {
+    const { world, send, bury, untilPurged } = await start({ limits });
+    const stalled = Promise.withResolvers<void>();
+    const ids: string[] = [];
+    const feed = world.region('us').feeds.follow({ type: 'likes' }, ({ entity: { id } }) => {
+      ids.push(id);
+      return stalled.promise;
+    });
+    const ended = feed.ended.catch((error: unknown) => error);
+    await world.run(feed.started);
+    await send('us', world.incrementCommand('likes', 'first', 1));
+    await bury();
+    await untilPurged();
+    stalled.resolve();
+    expect(await world.run(ended)).toMatchObject({
+      code: 'position_expired',
+      properties: { missesDeletes: true },
+    });
+    expect(ids).toEqual(['first']);
+  });
+});
+
 describe('a verification', () => {
   const deep = { isDeep: true };
 
