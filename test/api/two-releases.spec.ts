@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { operations, type OperationName } from '@atoll/api/operations.js';
 import type { FieldOperation } from '@atoll/api/types.js';
+import { connectAtoll } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import * as schema from '@atoll/schema';
 import { useFastClock } from '../fast-clock.js';
@@ -137,6 +138,24 @@ describe('a region with the older release', () => {
     expect((await undo()).match(/\w+\W+the release in this region does not declare it/g)).toEqual([
       expect.stringContaining('remark'),
     ]);
+  });
+
+  it('lists the new fields that the restore of a deleted entity leaves out', async () => {
+    await change('eu', 'revived', set('address', home), splice('remark'));
+    await converged();
+    servers.cut();
+    await at.eu.remove(order('revived'), { mutationId: randomUUID() });
+    await change('us', 'revived', set('name', 'Ada'));
+    servers.heal();
+    await converged();
+    const client = connectAtoll<typeof older>({ regions: { us: at.us.url }, nearest: 'us' });
+    const orders = client.session().order;
+    const [conflict] = (await orders.conflicts({ id: 'revived' })).conflicts;
+    const edit = conflict!.sides.find(({ kind }) => kind === 'update')!;
+    const { left } = await orders.restore(conflict!, edit, { basedOn: await orders.read('revived') });
+    client.close();
+    expect(left).toEqual([{ field: 'remark', reason: expect.stringContaining('does not declare') }]);
+    expect((await valuesOf('revived'))[1]).toMatchObject({ name: 'Ada', address: home });
   });
 
   it('exports no new field, and imports a new property only with --restoring', async ({ onTestFinished }) => {
