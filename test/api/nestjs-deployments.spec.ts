@@ -18,6 +18,7 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { headerBytesMax, sessionLengthMax } from '@atoll/api/limits.js';
 import { callHttp, type AtollClient, type AtollOptions, type Changed, type Session } from '@atoll/client';
+import { connectLive } from '@atoll/client/live';
 import {
   ATOLL_CLIENT,
   AtollDeployments,
@@ -293,6 +294,28 @@ describe('live objects', () => {
       status: 401,
       code: 'unauthenticated',
     });
+  });
+
+  it('send no pending change to the home of another tenant of the user', async () => {
+    const logged = vi.spyOn(Logger.prototype, 'error');
+    onTestFinished(() => logged.mockRestore());
+    let home = 'europe';
+    const url = `${await app.getUrl()}/live`;
+    const live = connectLive<LiveSchema>({ url, user: 'ada', headers: () => ({ 'x-home': home }) });
+    onTestFinished(live.close);
+    const item = live.item('tenant');
+    item.change(like);
+    await item.saved();
+
+    home = 'america';
+    item.change(like);
+    await expect.poll(() => item.current().state).not.toBe('syncing');
+    expect(item.current()).toMatchObject({ state: 'denied', pending: 1 });
+    expect(String(logged.mock.calls)).toContain('put the tenant in the URL');
+
+    home = 'europe';
+    await item.saved();
+    expect(await likesOf('tenant')).toEqual([0, 2, 0]);
   });
 
   it('share no rows between equal lists of two deployments', async () => {

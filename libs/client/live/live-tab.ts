@@ -26,7 +26,7 @@ import type { Tab } from './tab.js';
 import { backoffMillis } from './timer.js';
 import type { LiveState, TabSnapshot } from './types.js';
 import { covers, isEqual } from './values.js';
-import type { ListQuery, TypeDescription } from './wire.js';
+import type { ListQuery, Sender, TypeDescription } from './wire.js';
 
 /** The limit on entities in memory. Rendering a full list must not replace the objects of its own rows. */
 const entitiesMax = 2_000;
@@ -34,6 +34,11 @@ const entitiesMax = 2_000;
 const clearWaitMillis = 3_000;
 /** Further requests would wait for a connection until their time is over. */
 const requestsMax = 16;
+/**
+ * The note of the deployment that the stored data belongs to. A user with several tenants can reach another
+ * one through the same URL, and it must not get the pending changes.
+ */
+const deploymentKey = 'deployment';
 
 /**
  * The live objects and lists of one user in one tab. It decides when the stream is open, and which requests
@@ -67,10 +72,12 @@ export function createLiveTab(
   const snapshots = createObservable(snapshot);
   const stream = createStream({
     environment,
-    user,
+    sender,
     needsShapes: () => schema.needsShapes,
-    onHeartbeat({ shapes }) {
+    onHeartbeat({ shapes, deployment }) {
       schema.onHeartbeat(shapes);
+      if (deployment !== undefined && sender().deployment === undefined)
+        unnotedDeployment = environment.notes.set(deploymentKey, deployment) ? undefined : deployment;
       for (const one of [...entities.values(), ...lists.byKey.values()]) one.onHeartbeat();
     },
     onChange: update,
@@ -82,12 +89,14 @@ export function createLiveTab(
    */
   const entities = new Map<string, Entity>();
   const stored = new StoredRecords();
+  /** Replaces the note if the browser cannot store it. */
+  let unnotedDeployment: string | undefined;
   let hasStoreFailed = false;
   let wasCutOff = false;
   let isScheduled = false;
   const tab: LiveTab = {
     environment,
-    user,
+    sender,
     snapshots,
     stream,
     schema,
@@ -133,6 +142,11 @@ export function createLiveTab(
   });
   const started = start();
   const takenOver = takeOverJournal();
+
+  function sender(): Sender {
+    const deployment = (environment.notes.get(deploymentKey) as string | undefined) ?? unnotedDeployment;
+    return deployment === undefined ? { user } : { user, deployment };
+  }
 
   function entityOf({ type, id }: EntityRef): Entity {
     const create = (): Entity => createEntity(tab, { type, id });
@@ -194,7 +208,7 @@ export function createLiveTab(
     await Promise.all([store.clear(keepsPending ? keep : undefined), listStore.clear()]).finally(() => {
       if (state.name !== 'closed') environment.broadcast({ isCleared: true, keepsPending });
     });
-    if (kept.size === 0) return;
+    if (kept.size === 0) return forgetDeployment();
     const advice = 'wait for saved() and call clear() again, or call clear({ discard: true })';
     throw new AtollError('unavailable', `some changes are not saved, and were kept; ${advice}`, {
       retryable: true,
@@ -338,7 +352,13 @@ export function createLiveTab(
 
   function clearNotes(keepsPending: boolean): void {
     const { notes } = environment;
-    for (const key of notes.keys()) if (!keepsPending || !journal.isCopy(key)) notes.set(key, undefined);
+    const isOfPending = (key: string): boolean => key === deploymentKey || journal.isCopy(key);
+    for (const key of notes.keys()) if (!keepsPending || !isOfPending(key)) notes.set(key, undefined);
+  }
+
+  function forgetDeployment(): void {
+    unnotedDeployment = undefined;
+    environment.notes.set(deploymentKey, undefined);
   }
 
   function onWake(): void {

@@ -115,6 +115,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
         this.services.get(deployment) ??
         new LiveService({
           atoll: this.deployments.client(deployment),
+          deployment,
           report: (error) => this.report(error),
         });
       this.services.set(deployment, service);

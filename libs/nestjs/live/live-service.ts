@@ -16,7 +16,7 @@ const waitingSyncsMax = 64;
 /** A browser gives up a request after 10 s of silence. */
 const syncWaitMillisMax = 5_000;
 
-interface LiveServiceOptions extends Pick<LiveContext, 'report'> {
+interface LiveServiceOptions extends Pick<LiveContext, 'deployment' | 'report'> {
   /** An `AtollClient` of any schema. */
   readonly atoll: object;
 }
@@ -33,11 +33,12 @@ export class LiveService {
   private readonly streams = new Map<string, Set<WatchStream>>();
   private isClosed = false;
 
-  constructor({ atoll, report }: LiveServiceOptions) {
+  constructor({ atoll, deployment, report }: LiveServiceOptions) {
     const client = contextOf(atoll);
     const { failover, feeds } = client;
     const { clock } = failover;
-    this.context = { client, failover, facts: new RegionFacts(clock, client.types), clock, report };
+    const facts = new RegionFacts(clock, client.types);
+    this.context = { client, deployment, failover, facts, clock, report };
     this.types = new WatchedTypes(feeds);
     this.lists = new SharedLists(this.context);
     this.budgets = new UserBudgets(clock, (user) => this.streams.has(user));
@@ -49,7 +50,7 @@ export class LiveService {
    */
   async sync(caller: Caller, body: unknown): Promise<SyncResponse> {
     const { context } = this;
-    const request = readSyncRequest(body, caller.user);
+    const request = readSyncRequest(body, { user: caller.user, deployment: context.deployment });
     const needsOtherRegions = request.changes.length > 0 && context.facts.isStrong(request.type);
     const budget = this.budgets.of(caller.user)[needsOtherRegions ? 'strongSyncs' : 'syncs'];
     if (budget.waitingCount >= waitingSyncsMax) throw tooManyRequests();
@@ -71,7 +72,7 @@ export class LiveService {
    */
   async watch(caller: Caller, body: unknown): Promise<WatchStream> {
     const { user } = caller;
-    const request = readWatchRequest(body, user);
+    const request = readWatchRequest(body, { user, deployment: this.context.deployment });
     if (this.isClosed) throw new LiveError('unavailable', 'The service is stopping. Send the request again.');
     const ofUser = this.streams.get(user) ?? new Set();
     if (ofUser.size >= streamsPerUserMax)

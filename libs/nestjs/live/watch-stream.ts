@@ -306,7 +306,7 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
    * the first notifications: otherwise a browser would call an old value fresh.
    */
   private beat(announced: Promise<unknown>, onSent?: () => void): void {
-    const { clock, failover, facts } = this.context;
+    const { clock, deployment, failover, facts } = this.context;
     let isSent = false;
     const send = (stalenessMs: number | null): void => {
       if (isSent) return;
@@ -315,6 +315,7 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
         now: clock.wallMillis(),
         stalenessMs,
         ...(this.shapes && { shapes: this.shapes }),
+        ...(deployment !== undefined && { deployment }),
       });
       isSent = true;
       onSent?.();

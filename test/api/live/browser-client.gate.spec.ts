@@ -41,8 +41,8 @@ const reach = (object: Subscribable<{ readonly state: LiveState }>, state: LiveS
  */
 function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
   const errors: unknown[] = [];
-  const serviceIn = (region: 'us' | 'eu') =>
-    new LiveService({ atoll: client(region, steady), report: (error) => errors.push(error) });
+  const serviceIn = (region: 'us' | 'eu', deployment?: string) =>
+    new LiveService({ atoll: client(region, steady), deployment, report: (error) => errors.push(error) });
   let service = serviceIn('us');
   const caller = {
     user: 'ada',
@@ -68,9 +68,9 @@ function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
     onResponse: (_response: object): unknown => undefined,
     /** The status with which a proxy answers in place of the service. */
     proxy: (_body: string): number | false => false,
-    moveTo(region: 'us' | 'eu') {
+    moveTo(region: 'us' | 'eu', deployment?: string) {
       service.close();
-      service = serviceIn(region);
+      service = serviceIn(region, deployment);
     },
     setOnline(value: boolean) {
       isOnline = value;
@@ -245,6 +245,46 @@ describe('a tab without IndexedDB and Web Locks', () => {
     render().forEach((snapshot, at) => expect(snapshot).toBe(snapshots[at]));
     await live.saved();
     expect([requests.mock.calls, timers.mock.calls]).toEqual([[], []]);
+  });
+});
+
+describe('the deployment of the stored data', () => {
+  async function changeOffline(id: string) {
+    const browser = startBrowser();
+    browser.moveTo('us', 'europe');
+    const { live, item } = await browser.openOffline(id);
+    item.change(like);
+    await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(1);
+    return { browser, live };
+  }
+
+  it('stays with the pending changes, through a reload and a clear that keeps them', async () => {
+    const { browser, live } = await changeOffline('of-europe');
+    await expect(live.clear()).rejects.toMatchObject({ code: 'unavailable' });
+    live.close();
+    browser.setOnline(true);
+    const reloaded = browser.open();
+    await reloaded.saved();
+    expect(browser.requests.at(-1)).toMatchObject({ deployment: 'europe', changes: [{ kind: 'update' }] });
+
+    browser.moveTo('us', 'america');
+    reloaded.close();
+    const item = browser.open().item('of-europe');
+    item.change(like);
+    await expect.poll(() => item.current().state).toMatch(/offline|fresh/);
+    expect(await stored('of-europe')).toMatchObject({ likes: 1 });
+  });
+
+  it.each([true, false])('is forgotten by a complete clear, with discard %s', async (discard) => {
+    const { browser, live } = await changeOffline(`moved-${discard}`);
+    browser.setOnline(!discard);
+    await live.clear({ discard });
+    browser.moveTo('us', 'america');
+    browser.setOnline(true);
+    const item = browser.open().item(`after-move-${discard}`);
+    item.change(like);
+    await item.saved();
+    expect(browser.requests.at(-1)).toMatchObject({ deployment: 'america' });
   });
 });
 

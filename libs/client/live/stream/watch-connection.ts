@@ -7,6 +7,7 @@ import {
   knownLengthMax,
   type Heartbeat,
   type ListQuery,
+  type Sender,
   type WatchEvent,
   type WatchFailure,
   type WatchRequest,
@@ -29,7 +30,7 @@ export interface Watcher<Watched = EntityRef | ListQuery> {
 
 export interface WatchConnectionOptions {
   readonly environment: Environment;
-  readonly user: string;
+  readonly sender: Sender;
   readonly watchers: readonly Watcher[];
   readonly isPoll: boolean;
   readonly needsShapes: boolean;
@@ -66,7 +67,7 @@ export interface WatchConnection {
 export function createWatchConnection(options: WatchConnectionOptions): WatchConnection {
   const {
     environment,
-    user,
+    sender,
     watchers,
     isPoll,
     onHeartbeat,
@@ -97,7 +98,7 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
       return known && knownLength <= knownLengthMax ? { ...watched, known } : watched;
     });
     const request = {
-      user,
+      ...sender,
       entities: entities.map(({ watched }) => watched),
       queries,
       isPoll,
