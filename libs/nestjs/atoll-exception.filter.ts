@@ -53,6 +53,17 @@ export function noteTransport(error: unknown, context: ArgumentsHost): void {
   else unmappedErrors.add(error);
 }
 
+/**
+ * GraphQL sends the message of an error to the caller. The result has the class, the properties and the
+ * stack of the error, so filters and logs lose nothing.
+ */
+export function withPublicMessage(thrown: unknown): unknown {
+  if (!(thrown instanceof AtollError)) return thrown;
+  const error = thrown instanceof BatchFailed ? thrown.cause : thrown;
+  const message = { value: `${publicCodeOf(error)}: ${detailOf(error)}` };
+  return Object.create(thrown, { message, stack: { value: thrown.stack } });
+}
+
 function isMapped(context: ArgumentsHost): boolean {
   return context.getType() === 'http' || grpcCallOf(context) !== undefined;
 }
@@ -66,6 +77,11 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
   catch(thrown: AtollError, context: ArgumentsHost): Observable<never> | void {
+    // The error of a guard has not passed the interceptor.
+    if (context.getType<string>() === 'graphql') {
+      this.logger.error(thrown.message, thrown.stack);
+      throw withPublicMessage(thrown);
+    }
     // Without a result, Nest handles the error as it handles any other.
     if (!isMapped(context)) return;
     // The message of a batch has advice for developers.
@@ -75,7 +91,7 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const retryable = error.retryable || error.code === 'client_closed';
     const { httpStatus, grpcStatus } = statusOf(error);
     const isOwnFault = ownFaults.has(error.code);
-    const code = isOwnFault ? 'internal' : error.code;
+    const code = publicCodeOf(error);
     if (isOwnFault) this.logger.error(error.message, error.stack);
     // The client library has rejected a call. The cause can be the caller's input or the service's code.
     if (code === 'invalid_request' && !(error instanceof RequestRejected))
@@ -88,7 +104,7 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
       );
     // The response leaves out the cause, which can have the address of the other service.
     if (error instanceof OutcomeUnknown) this.logger.error(error.message, inspect(error.cause));
-    const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
+    const detail = detailOf(error);
     const call = grpcCallOf(context);
     if (call) {
       const metadata = emptyMetadata(call);
@@ -130,7 +146,12 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   }
 }
 
+function publicCodeOf({ code }: AtollError): string {
+  return ownFaults.has(code) ? 'internal' : code;
+}
+
 function detailOf(error: AtollError): string {
+  if (ownFaults.has(error.code)) return 'The service could not use its data store.';
   // The message has the address of a region.
   if (error instanceof NoResponse) return 'The data store does not respond. Send the same request again.';
   // The message has the names of the regions, and how much each holds.

@@ -213,6 +213,10 @@ it('adds two items for two equal mutations, and none for their retry, without a 
 it('lets another origin send both headers, and read the token', async () => {
   const preflight = await fetch(`${await carts.getUrl()}/lines`, { method: 'OPTIONS' });
   expect(preflight.headers.get('access-control-allow-headers')).toContain('Atoll-Session,Idempotency-Key');
-  const { headers } = await post(carts, '/lines', 'first', { cart: 'cors', sku: 'tea' });
+  const { headers } = await sendRequest(await carts.getUrl(), {
+    url: '/lines',
+    headers: { origin: 'https://shop.example.com' },
+    body: JSON.stringify({ cart: 'cors', sku: 'tea' }),
+  });
   expect(headers.get('access-control-expose-headers')).toBe('Atoll-Session');
 });

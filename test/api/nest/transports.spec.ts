@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { ApolloDriver } from '@nestjs/apollo';
@@ -469,6 +470,59 @@ describe.each(platforms)('a hybrid application on %s', (platform) => {
   it('keeps the code, retryable and the token of a failed gRPC call', async () => {
     const trailers = { 'atoll-error-code': 'acks_incomplete', 'atoll-retryable': 'true' };
     expect(await call('Fail')).toMatchObject({ token: lastToken, trailers });
+  });
+});
+
+it.each(['mutation { like }', '{ item { likes } }'])(
+  'hides the address of a region from the caller of %s, and logs it',
+  async (query) => {
+    const port = await freePort();
+    const unreachable = { regions: { us: `http://127.0.0.1:${port}` }, nearest: 'us', timeoutMillis: 100 };
+    const imports = [
+      GraphQLModule.forRoot({ driver: ApolloDriver, typeDefs, includeStacktraceInErrorResponses: false }),
+      AtollModule.forRoot({ ...unreachable, user: () => 'ada' }),
+    ];
+    const served = await serve('express', { imports, providers: [Items] });
+    const usual = sessions;
+    sessions = served.app.get(AtollSessions);
+    onTestFinished(() => {
+      sessions = usual;
+      return served.app.close();
+    });
+    const headers = { 'atoll-session': await likeFarAway(id) };
+    const { body } = await sendRequest(served.base, {
+      url: '/graphql',
+      headers,
+      body: JSON.stringify({ query }),
+    });
+    expect(body.errors).toMatchObject([{ message: expect.stringMatching(/^unavailable: /) }]);
+    expect(JSON.stringify(body)).not.toContain(port);
+    expect(inspect(log.mock.calls)).toContain(port);
+  },
+);
+
+describe.each(platforms)('a browser on another origin, with %s', (platform) => {
+  @Controller()
+  class Writes {
+    @Post('write')
+    write(@AtollSession() session: Session<LiveSchema>) {
+      return write(session);
+    }
+  }
+
+  it.each([
+    [undefined, 'Atoll-Session'],
+    ['ETag', 'ETag,Atoll-Session'],
+    ['ETag, atoll-session', 'ETag, atoll-session'],
+  ])('may read the token if the service exposes %s', async (exposedHeaders, expected) => {
+    const imports = [AtollModule.forRoot({ ...options, user: () => 'ada' })];
+    const served = await serve(platform, { imports, controllers: [Writes] }, (created) =>
+      created.enableCors({ exposedHeaders }),
+    );
+    onTestFinished(() => served.app.close());
+    const origin = { origin: 'https://shop.example.com' };
+    const { headers } = await sendRequest(served.base, { url: '/write', headers: origin, body: '{}' });
+    expect(headers.get('access-control-expose-headers')).toBe(expected);
   });
 });
 
