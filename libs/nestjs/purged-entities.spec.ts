@@ -147,7 +147,10 @@ describe('the CLI', () => {
 
   it('erases a purged id, and consumers get the erasure', async () => {
     const args = ['erase', 'login', 'gone', '--reason', 'ticket 7', '--apply'];
-    expect(await runAtoll({ us: url }, args)).toMatchObject({ code: 0 });
+    expect(await runAtoll({ us: url }, args)).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('never written in us, or has been purged'),
+    });
     const records = () => servers.clusters.cluster('us').published.get('login');
     await expect.poll(() => records()?.at(-1)).toMatchObject({ subject: 'gone', type: 'erased' });
   });

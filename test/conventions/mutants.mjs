@@ -1977,7 +1977,7 @@ export const mutants = [
     find: ' && countConflicts(type, state) === undefined;',
     replace: ' && countConflicts(type, state) !== null;',
     spec: 'libs/engine/retention/purges.spec.ts',
-    test: 'stays while it has an open conflict',
+    test: 'stays while it has an open conflict, which a second delete ends',
   },
   {
     rule: '§17',
@@ -2172,7 +2172,7 @@ export const mutants = [
     rule: '§17',
     name: 'purge: atoll erase rejects a purged id',
     file: 'apps/cli/commands/entities.ts',
-    find: ' || purgeVersion !== undefined',
+    find: 'mayBePurged ||= purgeVersion !== undefined;',
     replace: '',
     spec: 'libs/nestjs/purged-entities.spec.ts',
     test: 'erases a purged id',

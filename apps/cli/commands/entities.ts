@@ -140,7 +140,7 @@ export function addEntityCommands(cli: Command, invocation: Invocation): void {
           if (page.next !== null) output.say(`next page: --after ${quoteArgument(page.next)}`);
           else if (page.compactedUntil !== null)
             output.say(
-              `events up to ${page.compactedUntil} may be missing: they were compacted (historyDays) or erased`,
+              `events up to ${page.compactedUntil} may be missing: they were compacted (historyDays), purged or erased`,
             );
           else if (after === undefined && page.entries.length === 0)
             output.say('no events: the entity was never written, as far as this region knows');
@@ -201,24 +201,29 @@ export async function describeType(
  * Rejects a mistyped id. A read that fails proves nothing: the token may only erase, or the type may be
  * removed.
  *
- * @throws CommandFailed if none of the regions has an event of the entity
+ * @throws CommandFailed if none of the regions has an event of the entity, or can have purged it
  */
-export async function requireWritten(regions: readonly RegionClient[], entity: EntityRef): Promise<void> {
+export async function requireWritten(
+  regions: readonly RegionClient[],
+  entity: EntityRef,
+  output: Output,
+): Promise<void> {
+  let mayBePurged = false;
   for (const region of regions) {
     try {
       const { seen, quarantined, purgeVersion } = await region.read(entity);
-      // A purged entity looks as if it was never written, and consumers may still have its data.
-      if (quarantined || purgeVersion !== undefined || Object.keys(seen).length > 0) return;
+      if (quarantined || Object.keys(seen).length > 0) return;
+      mayBePurged ||= purgeVersion !== undefined;
     } catch (error) {
       if (error instanceof AtollError) return;
       throw error;
     }
   }
   const names = regions.map(({ region }) => region).join(', ');
-  throw new CommandFailed(
-    exitCodes.rejected,
-    `${formatEntity(entity)} was never written in ${names}; check the id`,
-  );
+  const unknown = `${formatEntity(entity)} was never written in ${names}`;
+  if (!mayBePurged) throw new CommandFailed(exitCodes.rejected, `${unknown}; check the id`);
+  // A purged entity looks as if it was never written, and consumers may still have its data.
+  output.warn(`${unknown}, or has been purged; check the id`);
 }
 
 function writeOptions(

@@ -57,7 +57,7 @@ export function addEraseCommand(cli: Command, invocation: Invocation): void {
         const regions = await connectRegions(flags);
         const region = chooseRegion(regions, flags.region);
         // A region also erases an entity that it does not know, because its writes may still arrive.
-        await requireWritten([region, ...regions.filter((other) => other !== region)], { type, id });
+        await requireWritten([region, ...regions.filter((other) => other !== region)], { type, id }, output);
         const result = await eraseEntity(region, { type, id, reason, dryRun: !apply });
         output.answer(result, () => {
           output.say(

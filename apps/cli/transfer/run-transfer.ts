@@ -1,3 +1,4 @@
+import { AtollError } from '@atoll/client';
 import { awaitConvergence } from '@atoll/client/admin';
 import { isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
@@ -105,7 +106,9 @@ export async function runUndo(
       await output.flush();
     }
   }).catch((error: unknown) => {
-    if (applies) output.warn(`stopped after ${summary()}. It is safe to retry the command`);
+    const isFinal = error instanceof AtollError && !error.retryable;
+    if (applies)
+      output.warn(`stopped after ${summary()}${isFinal ? '' : '. It is safe to retry the command'}`);
     throw error;
   });
   output.say(summary());

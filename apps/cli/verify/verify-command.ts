@@ -72,7 +72,7 @@ export function addVerifyCommand(cli: Command, invocation: Invocation): void {
         const compare = () => verifyInFirst(asked, { type, id, deep: flags.deep === true }, output);
         const found = await compare();
         if (type !== undefined && id !== undefined && found.outcome === 'equal')
-          await requireWritten(regions, { type, id });
+          await requireWritten(regions, { type, id }, output);
         const repairs = flags.repair ? await repairAll(regions, found.findings, flags, output) : [];
         const result = flags.apply && repairs.length > 0 ? await compare() : found;
         output.answer({ ...result, ...(flags.repair && { repairs }) }, () => {
@@ -138,8 +138,11 @@ function repairAll(
   );
 }
 
-/** Whether other regions compute another state than this one, so that `--from` says which is correct. */
-const isDisputedReplay = ({ cause }: VerificationFinding): boolean => cause === 'result';
+/**
+ * Whether only `--from` can say which region is correct. A finding does not tell a disputed replay from an
+ * unreadable base snapshot.
+ */
+const isReplayInDoubt = ({ cause }: VerificationFinding): boolean => cause === 'result';
 
 /**
  * Each region repairs itself, and only for its own operator. One that cannot does not keep the others from
@@ -152,7 +155,8 @@ async function repairIn(
 ): Promise<Pick<RepairOutcome, 'state' | 'reason'>> {
   const region = regions.find((one) => one.region === finding.region);
   if (!region) return { state: 'rejected', reason: `the command has no endpoint for ${finding.region}` };
-  if (from === finding.region && isDisputedReplay(finding)) return { state: 'sound', reason: null };
+  if (from === finding.region && isReplayInDoubt(finding))
+    return { state: 'sound', reason: '--from trusts this region; if the finding stays, trust another one' };
   try {
     return await repair(region, finding, {
       from: from === finding.region ? undefined : from,

@@ -70,8 +70,10 @@ export class BatchPurges {
   checkCommand(entity: EntityRef): RejectedDecision | undefined {
     // The command has its own error for damage.
     if (this.context.data.faultOf(entityKey(entity))) return undefined;
-    if (!this.purgeIfClosed(entity))
-      return reject('not_yet_stable', `the regions are purging the deleted ${entityKey(entity)}; retry`);
+    if (!this.purgeIfClosed(entity)) {
+      const detail = `the regions are purging the deleted ${entityKey(entity)}; retry. A purge needs all regions, so if this error lasts, run atoll status`;
+      return reject('not_yet_stable', detail);
+    }
     // A missing row does not show a purge while this region is missing earlier events of the entity.
     const working = this.parts.entities.of(entity);
     const floor = working.state.events === 0 && this.floorOf(working);

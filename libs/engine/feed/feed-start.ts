@@ -82,6 +82,6 @@ export function purgedAfterPosition(entity: EntityRef): OperatingError {
 }
 
 export function deletesPurged(type: string): OperatingError {
-  const detail = `Entities of ${type} that were deleted after the position may have been purged, so no list shows them. Discard your copy, and follow from the beginning.`;
+  const detail = `Entities of ${type} that were deleted after the position may have been purged, so no list shows them. Discard your copy. Then create a barrier, list the entities, and follow from the barrier. @atoll/client does that for the position 'beginning'.`;
   return new OperatingError('position_expired', detail, { properties: { missesDeletes: true } });
 }

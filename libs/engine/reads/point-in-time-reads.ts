@@ -132,7 +132,7 @@ export class PointInTimeReads {
     // Read after the entities, so that it includes a purge during the search.
     const untilMillis = purgedUntilMillis(await this.context.log.purges.floors(query.type));
     if (untilMillis === 0 || query.period.sinceMillis > untilMillis) return page;
-    const detail = `Deleted entities of ${query.type} were purged up to ${formatMillis(untilMillis)}. Begin after that time.`;
+    const detail = `Deleted entities of ${query.type} were purged up to ${formatMillis(untilMillis)}. Begin at ${formatMillis(untilMillis + 1)} or later.`;
     throw new OperatingError('history_compacted', detail);
   }
 

@@ -124,7 +124,7 @@ describe('a deleted entity', () => {
     expect(regions.filter((region) => hasRow(region))).toEqual([]);
   });
 
-  it('stays while it has an open conflict', async () => {
+  it('stays while it has an open conflict, which a second delete ends', async () => {
     const types = typesWith({ onDelete: 'delete-wins', historyDays: 7, expires: true });
     const { world, send, bury, hasRow } = await start({ types, releases: new Map() });
     await like(world, 'us');
@@ -136,6 +136,9 @@ describe('a deleted entity', () => {
     await bury({ type: 'likes', id: 'b' });
     await world.clock.advance(purgeMillis);
     expect([hasRow('us'), hasRow('us', 'likes/b')]).toEqual([true, false]);
+    await send('us', { entity: a, kind: 'delete', operations: [] });
+    await world.clock.advance(purgeMillis);
+    expect(hasRow('us')).toBe(false);
   });
 });
 
