@@ -26,7 +26,7 @@ import type { Tab } from './tab.js';
 import { backoffMillis } from './timer.js';
 import type { LiveState, TabSnapshot } from './types.js';
 import { covers, isEqual } from './values.js';
-import type { ListQuery, Sender, TypeDescription } from './wire.js';
+import type { ListQuery, DataOwner, TypeDescription } from './wire.js';
 
 /** The limit on entities in memory. Rendering a full list must not replace the objects of its own rows. */
 const entitiesMax = 2_000;
@@ -72,11 +72,11 @@ export function createLiveTab(
   const snapshots = createObservable(snapshot);
   const stream = createStream({
     environment,
-    sender,
+    owner,
     needsShapes: () => schema.needsShapes,
     onHeartbeat({ shapes, deployment }) {
       schema.onHeartbeat(shapes);
-      if (deployment !== undefined && sender().deployment === undefined)
+      if (deployment !== undefined && owner().deployment === undefined)
         unnotedDeployment = environment.notes.set(deploymentKey, deployment) ? undefined : deployment;
       for (const one of [...entities.values(), ...lists.byKey.values()]) one.onHeartbeat();
     },
@@ -96,7 +96,7 @@ export function createLiveTab(
   let isScheduled = false;
   const tab: LiveTab = {
     environment,
-    sender,
+    owner,
     snapshots,
     stream,
     schema,
@@ -143,7 +143,7 @@ export function createLiveTab(
   const started = start();
   const takenOver = takeOverJournal();
 
-  function sender(): Sender {
+  function owner(): DataOwner {
     const deployment = (environment.notes.get(deploymentKey) as string | undefined) ?? unnotedDeployment;
     return deployment === undefined ? { user } : { user, deployment };
   }

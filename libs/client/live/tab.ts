@@ -6,12 +6,12 @@ import type { Environment } from './environment.js';
 import type { AppSchema } from './app-schema.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import type { Stream } from './stream/stream.js';
-import type { FieldDescriptions, Sender } from './wire.js';
+import type { FieldDescriptions, DataOwner } from './wire.js';
 
 /** The context that the entities and lists of one tab share. `LiveTab` implements it. */
 export interface Tab {
   readonly environment: Environment;
-  sender(): Sender;
+  owner(): DataOwner;
   readonly stream: Stream;
   readonly schema: AppSchema;
   readonly journal: Journal;

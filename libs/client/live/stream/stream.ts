@@ -2,13 +2,13 @@ import type { DeviceTime } from '../entity/change.js';
 import { isFresh } from '../entity/round.js';
 import { randomHex, type Environment } from '../environment.js';
 import { backoffMillis, createTimer } from '../timer.js';
-import { heartbeatMillis, watchedMax, type Heartbeat, type Sender } from '../wire.js';
+import { heartbeatMillis, watchedMax, type Heartbeat, type DataOwner } from '../wire.js';
 import { initialStreamState, nextStreamState, recentHeartbeat, type StreamProblem } from './stream-state.js';
 import { createWatchConnection, type WatchConnection, type Watcher } from './watch-connection.js';
 
 export interface StreamOptions {
   readonly environment: Environment;
-  readonly sender: () => Sender;
+  readonly owner: () => DataOwner;
   readonly needsShapes: () => boolean;
   readonly onHeartbeat: (heartbeat: Heartbeat) => void;
   /** The tab must then call `follow` or `stop` again: the stream opens no connection by itself. */
@@ -65,7 +65,7 @@ export interface Stream {
 
 export function createStream({
   environment,
-  sender,
+  owner,
   needsShapes,
   onHeartbeat,
   onChange,
@@ -147,7 +147,7 @@ export function createStream({
     needsProbe = false;
     const connection = createWatchConnection({
       environment,
-      sender: sender(),
+      owner: owner(),
       watchers: turn,
       isPoll: pollsLeft > 0,
       needsShapes: needsShapes(),

@@ -7,7 +7,7 @@ import {
   knownLengthMax,
   type Heartbeat,
   type ListQuery,
-  type Sender,
+  type DataOwner,
   type WatchEvent,
   type WatchFailure,
   type WatchRequest,
@@ -30,7 +30,7 @@ export interface Watcher<Watched = EntityRef | ListQuery> {
 
 export interface WatchConnectionOptions {
   readonly environment: Environment;
-  readonly sender: Sender;
+  readonly owner: DataOwner;
   readonly watchers: readonly Watcher[];
   readonly isPoll: boolean;
   readonly needsShapes: boolean;
@@ -67,7 +67,7 @@ export interface WatchConnection {
 export function createWatchConnection(options: WatchConnectionOptions): WatchConnection {
   const {
     environment,
-    sender,
+    owner,
     watchers,
     isPoll,
     onHeartbeat,
@@ -98,7 +98,7 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
       return known && knownLength <= knownLengthMax ? { ...watched, known } : watched;
     });
     const request = {
-      ...sender,
+      ...owner,
       entities: entities.map(({ watched }) => watched),
       queries,
       isPoll,
