@@ -349,7 +349,10 @@ it(
   async (context) => {
     const [kept, lost] = ['es', 'pt'];
     const stack = await startSideStack(context, [kept, lost]);
+    // With the default name, it would make the new databases of a concurrent test wait.
+    const deployment = 'backlog';
     const { suite, at } = await startRegions(context, stack, [kept, lost], undefined, {
+      environment: { ATOLL_DEPLOYMENT: deployment },
       processes: { [kept]: 2 },
     });
     const record = { type: 'record', id: '1' };
@@ -360,7 +363,7 @@ it(
       const operations = [{ field: 'value', op: 'set', value: `${number}`.padEnd(300_000) }];
       await at(lost).change(record, { operations }, { mutationId: newMutationId(lost) });
     }
-    const [cluster, topic] = [clusterOf(suite, kept), eventTopicOf(lost)];
+    const [cluster, topic] = [clusterOf(suite, kept), eventTopicOf(lost, deployment)];
     const readEvents = async () =>
       (await readTopic(cluster, topic, sinceMillis)).flatMap((record) =>
         (unpackEvents(record.message.value!) ?? []).map((bytes) => ({
