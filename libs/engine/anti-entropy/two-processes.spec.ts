@@ -135,7 +135,7 @@ describe('a process that the other regions do not reach', () => {
     const { world, hidden } = await harness(1);
     await expect(
       world.run(hidden.removalAdmin.remove('eu', { apply: true, waitMillis: 1_000 })),
-    ).rejects.toThrow(/runs/);
+    ).rejects.toThrow(/is still running/);
   });
 
   it('drains the escrow that the region has received, in the shards of all processes', async () => {

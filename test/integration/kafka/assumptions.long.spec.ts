@@ -549,7 +549,7 @@ describe.concurrent('the check of Kafka', () => {
     [
       'sasl',
       { sasl: { ...login, mechanism: 'scram-sha-512' } },
-      /not accept the SASL mechanism scram-sha-512, but PLAIN/,
+      /not accept the SASL mechanism scram-sha-512, only PLAIN/,
     ],
     ['oauth', { sasl: oauthLogin('atoll', -60) }, /reject the token.*tokenFile/],
     ['plain', { sasl: login }, /has no SASL/],

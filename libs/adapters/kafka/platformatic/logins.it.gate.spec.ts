@@ -97,7 +97,7 @@ it('the check of a cluster asks for its mechanisms without a login', async () =>
     brokers: { us: [broker.addresses.sasl] },
     security: () => ({ sasl }),
   });
-  expect(await checkKafka(settings)).toMatchObject([{ problem: expect.stringContaining('but PLAIN') }]);
+  expect(await checkKafka(settings)).toMatchObject([{ problem: expect.stringContaining('only PLAIN') }]);
 });
 
 it('a request without a response delays no other sender', async () => {
