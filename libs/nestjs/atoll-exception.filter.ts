@@ -60,8 +60,12 @@ export function noteTransport(error: unknown, context: ArgumentsHost): void {
 export function withPublicMessage(thrown: unknown): unknown {
   if (!(thrown instanceof AtollError)) return thrown;
   const error = thrown instanceof BatchFailed ? thrown.cause : thrown;
-  const message = { value: `${publicCodeOf(error)}: ${detailOf(error)}` };
-  return Object.create(thrown, { message, stack: { value: thrown.stack } });
+  const own = (value: unknown): PropertyDescriptor => ({ value, writable: true, configurable: true });
+  return Object.create(Object.getPrototypeOf(thrown) as object, {
+    ...Object.getOwnPropertyDescriptors(thrown),
+    message: own(`${publicCodeOf(error)}: ${detailOf(error)}`),
+    stack: own(thrown.stack),
+  });
 }
 
 function isMapped(context: ArgumentsHost): boolean {
@@ -79,7 +83,7 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   catch(thrown: AtollError, context: ArgumentsHost): Observable<never> | void {
     // The error of a guard has not passed the interceptor.
     if (context.getType<string>() === 'graphql') {
-      this.logger.error(thrown.message, thrown.stack);
+      this.logger.error(thrown.message, inspect(thrown));
       throw withPublicMessage(thrown);
     }
     // Without a result, Nest handles the error as it handles any other.
