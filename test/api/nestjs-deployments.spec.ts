@@ -309,8 +309,9 @@ describe('live objects', () => {
 
     home = 'america';
     item.change(like);
-    await expect.poll(() => item.current().state).not.toBe('syncing');
+    await expect.poll(() => item.current().state).toMatch(/denied|fresh/);
     expect(item.current()).toMatchObject({ state: 'denied', pending: 1 });
+    expect(() => item.change(like)).toThrow('belongs to another deployment');
     expect(String(logged.mock.calls)).toContain('put the tenant in the URL');
 
     home = 'europe';

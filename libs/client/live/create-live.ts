@@ -68,6 +68,9 @@ export function createLive<S = unknown>(
 function createObject(tab: LiveTab, entity: EntityRef): object {
   const change = (kind: 'update' | 'delete', operations: readonly FieldOperation[]): void => {
     tab.resume();
+    // The change would be saved in the deployment of the stored data, which may be another tenant's home.
+    if (tab.stream.isMisdirected)
+      throw invalidRequest('the stored data belongs to another deployment; call clear()');
     tab.entity(entity).change({ kind, operations });
   };
   const object = {

@@ -1,3 +1,5 @@
+import { misdirectedStatus } from './wire.js';
+
 /** An HTTP status other than 200; 0 if no response of the service has arrived. */
 export interface HttpFailure {
   readonly status: number;
@@ -13,5 +15,5 @@ export function isDenial({ status }: HttpFailure): boolean {
  * statuses for that.
  */
 export function mayBeBlocked({ status }: HttpFailure): boolean {
-  return status >= 400 && status < 500 && ![401, 408, 429].includes(status);
+  return status >= 400 && status < 500 && ![401, 408, misdirectedStatus, 429].includes(status);
 }

@@ -348,6 +348,7 @@ export function createLiveTab(
     // This tab may have written a list meanwhile, and a tab of an earlier release knows no lists or notes.
     environment.listStore.clear().catch((error: unknown) => environment.report(error));
     clearNotes(message.keepsPending === true);
+    if (snapshot().pending === 0) unnotedDeployment = undefined;
   }
 
   function clearNotes(keepsPending: boolean): void {

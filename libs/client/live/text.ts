@@ -163,8 +163,9 @@ class FollowedText implements LiveText {
       if (origin === this) return;
       const operations = [{ field: this.field, op: 'update', update: encodeBase64(update) }];
       this.tab.resume();
-      // An editor that still has a replaced document gets rejections.
-      const resets = text === this.text && this.generation === this.tab.generation ? this.resets : -1;
+      // An editor that still has a replaced document gets rejections. So does one of another deployment.
+      const isCurrent = text === this.text && this.generation === this.tab.generation;
+      const resets = isCurrent && !this.tab.stream.isMisdirected ? this.resets : -1;
       this.tab.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
     });
     return text;

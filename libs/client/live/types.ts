@@ -6,7 +6,8 @@ import type { StoredRejection } from './entity/record.js';
 
 /**
  * The state is the first of these that applies:
- * - `denied`: the user is not signed in, or a rule rejects the read.
+ * - `denied`: the user is not signed in, a rule rejects the read, or the browser's data belongs to another
+ *   deployment.
  * - `offline`: the service is unreachable, or the tab is hidden.
  * - `loading`: no value has arrived yet.
  * - `syncing`: changes are pending, or the value may be old.

@@ -1,7 +1,14 @@
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { RequestRejected, type AtollError } from '@atoll/client';
+import { misdirectedStatus } from '@atoll/client/internal';
 
-const statuses = { invalid_request: 400, unauthenticated: 401, overloaded: 429, unavailable: 503 } as const;
+const statuses = {
+  invalid_request: 400,
+  unauthenticated: 401,
+  misdirected: misdirectedStatus,
+  overloaded: 429,
+  unavailable: 503,
+} as const;
 
 /** Ends a whole request of a browser. Only after `unavailable` may some of its changes be stored. */
 export class LiveError extends Error {

@@ -57,6 +57,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
   /** One per deployment, so deployments share no lists, caches or budgets. */
   private readonly services = new Map<string | undefined, LiveService>();
   private isStopping = false;
+  private hasLoggedMisdirected = false;
 
   constructor(
     @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
@@ -148,6 +149,11 @@ export class LiveRoutes implements BeforeApplicationShutdown {
   private replyWithError(response: LiveResponse, error: unknown): void {
     if (!(error instanceof LiveError)) throw error;
     if (error.cause !== undefined) this.report(error);
+    // The browser shows only the state `denied`. It keeps retrying, so the advice is logged once.
+    if (error.code === 'misdirected' && !this.hasLoggedMisdirected) {
+      this.hasLoggedMisdirected = true;
+      this.logger.error(error.message);
+    }
     const { status, code, message: detail } = error;
     const { httpAdapter } = this.host;
     httpAdapter.setHeader(response, 'Content-Type', 'application/problem+json');

@@ -41,6 +41,8 @@ const offsetKey = 'offset';
  */
 export interface Stream {
   readonly problem: StreamProblem | undefined;
+  /** True while the service chooses another deployment than that of the browser's data. */
+  readonly isMisdirected: boolean;
   /** True if a heartbeat is recent enough to make keys from it. */
   readonly maySend: boolean;
   /** True if the region has recently received heartbeats from all other regions. */
@@ -61,6 +63,8 @@ export interface Stream {
   /** Ends the connection and the backoff, because the network or the tab has changed. */
   restart(): void;
   fail(problem: StreamProblem): void;
+  /** Called when a request gets `misdirectedStatus`. */
+  onMisdirected(): void;
 }
 
 export function createStream({
@@ -83,6 +87,8 @@ export function createStream({
    * tab save.
    */
   let needsProbe = false;
+  /** The deployment that the service has rejected since the last heartbeat. */
+  let rejectedDeployment: string | undefined;
   /** The number of further connections that are polls. A poll also passes a proxy that buffers responses. */
   let pollsLeft = 0;
   /** How far the clock of the service was ahead at the last heartbeat. */
@@ -132,6 +138,12 @@ export function createStream({
     onChange();
   }
 
+  function onMisdirected(): void {
+    rejectedDeployment = owner().deployment;
+    // Without a deployment in the request, the status is that of a proxy.
+    fail(rejectedDeployment === undefined ? 'offline' : 'denied');
+  }
+
   function replaceWatchers(watchers: readonly Watcher[]): void {
     for (const watcher of followed) if (!watchers.includes(watcher)) watcher.onUnwatched();
     followed = watchers;
@@ -171,6 +183,7 @@ export function createStream({
         disconnect();
         onChange();
       },
+      onMisdirected,
       onFailure: fail,
     });
     open = { connection, watched: followed.map(({ watched }) => watched) };
@@ -188,6 +201,7 @@ export function createStream({
 
   function receiveHeartbeat(heartbeat: Heartbeat, isFirst: boolean, turn: readonly Watcher[]): void {
     const receivedMillis = environment.wallMillis();
+    rejectedDeployment = undefined;
     // A connection without watchers needs only one heartbeat.
     const isStable = !isFirst || followed.length === 0;
     state = nextStreamState(state, { kind: 'heartbeat', heartbeat, receivedMillis, isStable });
@@ -207,6 +221,7 @@ export function createStream({
     disconnect,
     restart,
     fail,
+    onMisdirected,
     deviceTime: () => ({ wallMillis: environment.wallMillis(), offsetMillis }),
     get serviceMillis(): number | undefined {
       return state.name === 'online' ? state.heartbeat.now : undefined;
@@ -214,6 +229,9 @@ export function createStream({
     get problem(): StreamProblem | undefined {
       const { name } = state;
       return name === 'offline' || name === 'denied' ? name : undefined;
+    },
+    get isMisdirected(): boolean {
+      return rejectedDeployment !== undefined && rejectedDeployment === owner().deployment;
     },
     get maySend(): boolean {
       return recentHeartbeat(state, environment.wallMillis()) !== undefined;

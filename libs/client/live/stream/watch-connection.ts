@@ -5,6 +5,7 @@ import { createTimer } from '../timer.js';
 import {
   heartbeatMillis,
   knownLengthMax,
+  misdirectedStatus,
   type Heartbeat,
   type ListQuery,
   type DataOwner,
@@ -45,6 +46,8 @@ export interface WatchConnectionOptions {
   readonly onBuffering: (isSuspected: boolean) => void;
   /** Called in place of `onFailure` if a firewall may have rejected the request for its watchers. */
   readonly onBlocked: () => void;
+  /** Called in place of `onFailure` if the service has chosen another deployment than that of `owner`. */
+  readonly onMisdirected: () => void;
   readonly onFailure: (problem: StreamProblem) => void;
 }
 
@@ -112,6 +115,7 @@ export function createWatchConnection(options: WatchConnectionOptions): WatchCon
     if (signal.aborted) return;
     if (failure && watchers.length > 0 && heartbeats === 0 && mayFailForWatchers(request, failure))
       onBlocked();
+    else if (failure?.status === misdirectedStatus) options.onMisdirected();
     else if (failure) onFailure(isDenial(failure) ? 'denied' : 'offline');
     // The service sends the first heartbeat at once. Only the second shows that the connection works, unless
     // a long event was in its way.
