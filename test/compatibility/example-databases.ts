@@ -3,8 +3,8 @@ import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-lo
 import type { Command } from '@atoll/engine/ports/commands.js';
 import { counter, defineAtoll, entity } from '@atoll/schema';
 import { dumpOf, execute } from '../integration/own-database.js';
-import { passDay } from '../integration/retention/pass-days.js';
-import { like, readEntities, update, wait, writeExampleData } from './example-data.js';
+import { passDay, untilNone } from '../integration/retention/pass-days.js';
+import { entityOf, like, readEntities, update, wait, writeExampleData } from './example-data.js';
 import { createDatabase, withRegions, type PostgresRegions } from './postgres-regions.js';
 import schema from './schema.js';
 
@@ -19,15 +19,21 @@ const features = [
   'erasure where completed_at is null',
   'erasure where completed_at is not null',
   'event where has_met',
+  `event where entity_id = 'reborn' and position('"floor"' in body) > 0`,
   'index_entry',
   'last_compacted',
+  'migration where oldest_protocol_version >= 2',
   'mutation',
   'outbox',
   `shard_owner where actors #> '{removed,ap}' is not null`,
   `shard_owner where actors #> '{replacementRecords,eu}' is not null`,
+  'tombstone',
+  `type_floor where floor::jsonb -> 'upTo' <> '{}'`,
   `unapplied_event where state = 'pending'`,
   `unapplied_event where state = 'quarantined'`,
 ];
+
+const purged = ['visit/purged', 'visit/reborn'];
 
 async function untilRowsIn(url: string, tables: readonly string[]): Promise<void> {
   const findEmpty = tables.map(
@@ -68,13 +74,21 @@ export async function dumpExampleDatabases() {
   await log.database.replaceActor([actor]).finally(() => log.close());
 
   const later = { us: earlier, eu: schema };
-  const names = await withRegions(urls, later, async ({ servers, us, eu }) => {
+  const names = await withRegions(urls, later, async (regions) => {
+    const { servers, us, eu } = regions;
     const written = await writeExampleData({ us, eu, cut: () => servers.cut(), heal: () => servers.heal() });
+    const created = await createConcurrently(regions);
+    for (const name of purged) {
+      await us.commands.handle(update(name, like), wait);
+      await us.commands.handle({ ...update(name), kind: 'delete' }, wait);
+    }
     const move = { type: 'seat', to: 'strong', dryRun: false, isAbort: false } as const;
     await expect.poll(() => us.typeAdmin.move(move, wait)).toMatchObject({ isDone: true });
-    // Enough for a compaction, an expiry and the end of an erasure.
+    // Enough for a compaction, an expiry, a purge and the end of an erasure.
     for (let day = 0; day < 12; day += 1) await passDay([urls.us, urls.eu]);
-    return written;
+    await untilNone([urls.us, urls.eu], `select from atoll.entity where id in ('purged', 'reborn')`);
+    await us.commands.handle(update('visit/reborn', like), wait);
+    return [...written, ...created, ...purged];
   });
 
   // A process looks for expired entities when it starts.
@@ -87,6 +101,40 @@ export async function dumpExampleDatabases() {
     return readEntities(regions.eu, [...names, ...further]);
   });
   return { entities, sql: { us: await dumpOf(urls.us), eu: await dumpOf(urls.eu) } };
+}
+
+/** Writes the forms that exist only after the switch to protocol 2. @returns the names of the entities */
+async function createConcurrently({
+  servers,
+  us,
+  eu,
+  converge,
+}: PostgresRegions): Promise<readonly string[]> {
+  const setBody = (value: string) => ({ field: 'body', op: 'set', value }) as const;
+  const creations = (number: number): readonly Command[] => [
+    update('stock/created', { field: 'units', op: 'increment', by: number }),
+    update('item/created', setBody('We meet on Monday.'), { field: 'views', op: 'set', value: number }),
+  ];
+  // A creation of units waits until the regions agree on who has joined.
+  const first = {
+    ...update('stock/agreed', { field: 'units', op: 'increment', by: 10 }),
+    ifMatch: 'absent',
+  } as const;
+  await expect.poll(() => us.commands.handle(first, wait)).toBeDefined();
+  await converge();
+  servers.cut();
+  for (const [region, number] of [
+    [us, 40],
+    [eu, 60],
+  ] as const)
+    for (const command of creations(number))
+      await region.commands.handle({ ...command, ifMatch: 'absent' }, wait);
+  servers.heal();
+  await converge();
+  const { seen: observed } = await us.reader.read(entityOf('item/created'), wait);
+  const save = update('item/created', setBody('All of us meet on Friday.'));
+  await us.commands.handle({ ...save, observed, writeNumber: `${'r'.repeat(22)}:1` }, wait);
+  return ['stock/created', 'item/created'];
 }
 
 /** Partitions us from the others while it is the leader. It stores the command, and cannot decide it. */

@@ -48,6 +48,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2f/http-api.json.gz': 'd39c5d0052a8cc284679e39393b92e149f179aefd20bcd070fc39a83d2a7aeb4',
   'protocol-2f/messages.json': '3a48c334a965db688a26b27081e2823972482ed17324daf98c0018a1ac067b1d',
   'protocol-2g/api.json.gz': '71449d1b6599879f94454264966b076028f3393510c1a114fea6161fa64ab0d1',
+  'protocol-2g/database-answers.json.gz': '1057117681b960638d50355a9f555eb7e3579fa6afe1850c9d572ae7c5e74ff5',
+  'protocol-2g/databases.json.gz': '71773a9b6a5b346541008e77482d5a5fe06f0e57183e349674019a8606ad9802',
   'protocol-2g/event.json': '7a13f5724e7de1c0a7f83dd0e3886a3c68dbe5ad31f489c269cdd9e7a5c7048e',
   'protocol-2g/http-api.json.gz': 'fc8cffc7c9e2fa35cdcd41538d778f558da273dca24a6033e3eb4240e97fba9a',
   'protocol-2g/migrations.json': '7ed04244c5343d41a797e01446dfcffa6367d6e356c76d92aab07f10e9173e5c',
