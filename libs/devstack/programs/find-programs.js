@@ -27,7 +27,7 @@ const versionMillisMax = 15_000;
 export const settingOf = (name) => `ATOLL_${name.toUpperCase()}`;
 
 /**
- * Finds a program that is new enough: by its setting, on the path, in the usual places, and in the cache.
+ * Finds a program whose version works: by its setting, on the path, in the usual places, and in the cache.
  *
  * @param {ProgramName} name
  * @returns {Promise<FoundProgram | MissingProgram>}
@@ -35,11 +35,13 @@ export const settingOf = (name) => `ATOLL_${name.toUpperCase()}`;
 export async function findProgram(name) {
   let reason = 'not found';
   for (const path of candidates(name)) {
-    const { oldest } = programs[name];
+    const { oldest, tooNew } = programs[name];
     if (oldest === undefined) return { path, version: '' };
     const version = await versionOf(name, path);
-    if (version !== undefined && !isOlder(version, oldest)) return { path, version };
-    if (version !== undefined) reason = `${path} is version ${version}`;
+    if (version === undefined) continue;
+    if (!isOlder(version, oldest) && (tooNew === undefined || isOlder(version, tooNew)))
+      return { path, version };
+    reason = `${path} is version ${version}`;
   }
   const setting = settingOf(name);
   return { name, reason: process.env[setting] ? `${setting}=${process.env[setting]}: ${reason}` : reason };

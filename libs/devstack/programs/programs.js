@@ -9,6 +9,7 @@
  * @typedef {object} Program
  * @property {string} title
  * @property {string} [oldest] the oldest version that works; without it, each does
+ * @property {string} [tooNew] with `oldest`: the first version that no longer works
  * @property {string} usedFor
  * @property {readonly string[]} commands names of the executable
  * @property {string} [versionArgument] default: `--version`
@@ -33,7 +34,7 @@ const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `$
  * @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus'
  *   | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd'
  *   | 'docker' | 'compose' | 'mmdebstrap' | 'ps' | 'lsof' | 'strace' | 'git' | 'jq' | 'curl' | 'openssl'
- *   | 'ip' | 'haproxy' | 'firefox'} ProgramName
+ *   | 'ip' | 'haproxy' | 'firefox' | 'java17'} ProgramName
  */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
@@ -54,6 +55,16 @@ export const programs = {
     versionArgument: '-version',
     places: ['$JAVA_HOME/bin', '/usr/lib/jvm/*/bin', ...homebrew('openjdk'), ...homebrew('openjdk@*')],
     packages: { debian: 'default-jre-headless', homebrew: 'openjdk', condaForge: 'openjdk=25.0.2' },
+  },
+  java17: {
+    title: 'Java 17',
+    oldest: '17',
+    tooNew: '18',
+    usedFor: 'runs Cassandra 5 in a benchmark and in one long test',
+    commands: ['java'],
+    versionArgument: '-version',
+    places: ['/usr/lib/jvm/*/bin', ...homebrew('openjdk@17')],
+    packages: { homebrew: 'openjdk@17', condaForge: 'openjdk=17.0.18' },
   },
   maven: {
     title: 'Maven', // needs Java and two seconds to tell its version

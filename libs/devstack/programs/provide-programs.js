@@ -60,8 +60,8 @@ const columnWidth = 26;
  */
 export function describeMissing(missing) {
   const rows = missing.map(({ name, reason }) => {
-    const { title, oldest, usedFor } = programs[name];
-    const what = oldest === undefined ? title : `${title} ${oldest} or newer`;
+    const { title, oldest, tooNew, usedFor } = programs[name];
+    const what = oldest === undefined || tooNew !== undefined ? title : `${title} ${oldest} or newer`;
     return `  ${what.padEnd(columnWidth)}${usedFor} (${reason})`;
   });
   const settings = missing.map(({ name }) => settingOf(name)).filter((setting) => process.env[setting]);

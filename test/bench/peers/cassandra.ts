@@ -106,7 +106,7 @@ async function killNodes({ nodes }: Cluster): Promise<void> {
 
 /** Downloads Cassandra. Its nodes and files are removed when this process ends. */
 async function prepareCluster(): Promise<Cluster> {
-  const { java, maven } = await providePrograms(['java', 'maven']);
+  const { java17: java, maven } = await providePrograms(['java17', 'maven']);
   const directory = mkdtempSync(join(tmpdir(), 'atoll-cassandra-'));
   const nodes: ChildProcess[] = [];
   process.once('exit', () => {
@@ -159,9 +159,7 @@ async function startNode(cluster: Cluster, centre: Centre): Promise<Client> {
         log = log.slice(-shownLogLength) + text;
         if (log.includes('Startup complete')) resolve();
       });
-    node.once('close', () =>
-      reject(new Error(`Cassandra has ended. It needs Java 17. The end of its log:\n${log}`)),
-    );
+    node.once('close', () => reject(new Error(`Cassandra has ended. The end of its log:\n${log}`)));
   });
   return new Client({
     contactPoints: [addresses[centre]],
