@@ -754,6 +754,33 @@ describe('a list', () => {
     expect(shown).toEqual(new Set([2]));
   });
 
+  it('does not show a row in a changed object before the store has taken that row', async () => {
+    await items().change('thawed', set('list', 'thawed'));
+    const browser = startBrowser();
+    const live = browser.open();
+    const [item, list] = [live.item('thawed'), live.item.list('byList', { where: { list: 'thawed' } })];
+    keep(item, list);
+    await Promise.all([reach(item, 'fresh'), reach(list, 'fresh')]);
+    browser.proxy = (body) => body.includes('"changes"') && 503;
+    // This tab was frozen, and has missed the change of another tab.
+    const missed = { state: 'waiting', id: 'other', kind: 'update', operations: [set('any', 1)], tries: 0 };
+    await browser.alter('thawed', ({ seen }) => ({ changes: [{ ...missed, seen, saw: [] } as never] }));
+    const slowStore = Promise.withResolvers<void>();
+    const update = browser.store.update.bind(browser.store);
+    vi.spyOn(browser.store, 'update').mockImplementation((...args) =>
+      slowStore.promise.then(() => update(...args)),
+    );
+    const shown = new Set<number | undefined>();
+    item.subscribe(() => shown.add(item.current().value?.likes));
+    await items().change('thawed', like);
+    await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
+
+    item.change(set('gift', true));
+    slowStore.resolve();
+    await expect.poll(() => item.current().value?.any).toBe(1);
+    expect(shown).toEqual(new Set([0]));
+  });
+
   it('is not fresh after it was offline, until the new stream has sent its rows', async () => {
     const { promise: isAllowed, resolve: answer } = Promise.withResolvers<boolean>();
     const browser = startBrowser({ read: ({ id }) => id !== 'missed' || isAllowed });

@@ -78,8 +78,12 @@ export interface LocalRecord {
   readonly hasUncopied: boolean;
   /** Resolves after the transactions that have been requested. */
   settled(): Promise<void>;
-  /** Shows a change at once, and stores it in the background. */
-  addEdit(edit: MadeEdit, origin: Addition['origin']): void;
+  /**
+   * Shows a change at once, and stores it in the background.
+   *
+   * @param isShown as in `takeRow`
+   */
+  addEdit(edit: MadeEdit, origin: Addition['origin'], isShown: boolean): void;
   /** Adds a change from the journal. */
   takeOver(addition: Addition): void;
   /**
@@ -131,7 +135,7 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     return queue.at(-1) ?? Promise.resolve();
   }
 
-  function addEdit(edit: MadeEdit, origin: Addition['origin']): void {
+  function addEdit(edit: MadeEdit, origin: Addition['origin'], isShown: boolean): void {
     const { record, value } = view;
     const known = tab.lookUp(entity);
     const basis = withRow(record, known);
@@ -159,11 +163,13 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       !hasUncopied(),
     );
     additions = [...additions, addition];
-    const next = add(record, addition, tab.textSync);
+    const awaitsStore = isShown && value !== undefined;
+    const next = add(record, awaitsStore ? { ...addition, row: undefined } : addition, tab.textSync);
     // Only the new change is applied. `shownValue` would apply all pending changes again.
     const { fields } = tab.schema.complete(entity.type, { fields: next.fields, value: null });
+    const before = awaitsStore ? value : shown;
     if (!hasPreview(next)) show(next, next.value);
-    else show(next, fields ? preview(fields, shown ?? null, change) : shown);
+    else show(next, fields ? preview(fields, before ?? null, change) : before);
     reload();
   }
 
