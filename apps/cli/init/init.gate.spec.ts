@@ -227,7 +227,7 @@ describe('atoll init', () => {
     ['--renew', 'ca.pem', /cannot read .*ca\.pem/],
     ['--regions us,ap', '', /has the regions us, eu: add a region with --add/],
     ['--deployment other', '', /whose name cannot change/],
-    ['--add ../ap', '', /the name of a region must be/],
+    ['--add ../ap', '', /the name of a region must have 1 to 32/],
     ['--add ap,ap', '', /ap is named twice/],
     ['--add secrets', '', /cannot have the name of the folder/],
     ['--kafka ap=k:1', '', /there is no region ap/],
