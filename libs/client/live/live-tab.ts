@@ -91,6 +91,8 @@ export function createLiveTab(
   const stored = new StoredRecords();
   /** Replaces the note if the browser cannot store it. */
   let unnotedDeployment: string | undefined;
+  /** The creations that `start` has read from the store, until it has loaded their entities. */
+  let loadingCreations: readonly Creation[] = [];
   let hasStoreFailed = false;
   let wasCutOff = false;
   let isScheduled = false;
@@ -111,8 +113,10 @@ export function createLiveTab(
     close,
     lookUp,
     mayShow: (type, fields) => schema.mayShow(type, fields, stream.problem === 'offline'),
-    creations: () =>
-      [...entities.values()].flatMap(({ view }) => (view.pending > 0 && creationOf(view.record)) || []),
+    creations: () => [
+      ...loadingCreations,
+      ...[...entities.values()].flatMap(({ view }) => (view.pending > 0 && creationOf(view.record)) || []),
+    ],
     mayHaveEnded,
     readEnded,
     onRevoked,
@@ -307,6 +311,7 @@ export function createLiveTab(
       if (state.generation === 0) environment.after(pauseMillis, () => void start(attempt + 1));
     }
     await settled();
+    loadingCreations = [];
     if (state.generation === 0) await lists.readStored();
     state = nextTabState(state, 'records-read');
     update();
@@ -315,6 +320,7 @@ export function createLiveTab(
   function takeRecords(records: readonly EntityRecord[], isFirstRead: boolean): void {
     // The user may have made changes already, which could not know the stored creations.
     const creations = records.flatMap((record) => creationOf(record) ?? []);
+    loadingCreations = creations;
     const earlierIds = new Set(
       [...takenOver, ...records.flatMap(({ changes }) => changes)].map(({ id }) => id),
     );

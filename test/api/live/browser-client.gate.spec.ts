@@ -289,6 +289,31 @@ describe('the deployment of the stored data', () => {
 });
 
 describe('a change', () => {
+  it('waits for a stored creation whose entity the new tab has not loaded yet', async () => {
+    const browser = startBrowser();
+    browser.setOnline(false);
+    const first = browser.open();
+    first.item('parent').change(like);
+    await expect.poll(() => browser.store.readAll()).toHaveLength(1);
+    first.close();
+
+    const slowStore = Promise.withResolvers<void>();
+    const update = browser.store.update.bind(browser.store);
+    const updates = vi
+      .spyOn(browser.store, 'update')
+      .mockImplementation((...args) => slowStore.promise.then(() => update(...args)));
+    const live = browser.open();
+    await expect.poll(() => updates.mock.calls).not.toHaveLength(0);
+    live.item('parent:child').change(like);
+    slowStore.resolve();
+
+    const sent = () => browser.requests.filter(({ changes }) => changes.length > 0).map(({ id }) => id);
+    browser.proxy = (body) => body.includes('"id":"parent"') && [1, 2].includes(sent().length) && 503;
+    browser.setOnline(true);
+    await live.saved();
+    expect(sent()).toEqual(['parent', 'parent', 'parent', 'parent:child']);
+  });
+
   it('is typed by the schema, and throws if it is not JSON of operations', () => {
     const live = startBrowser().open();
     const item = live.item('invalid');
