@@ -50,6 +50,8 @@ describe('unique values', { timeout: 60_000 }, () => {
   });
 
   it('go to one of several users who claim them at the same time', async () => {
+    // The first claim also stores the record of the secret, whose condition would decide the race.
+    await usersIn('us').create('u:before-race', { email: 'before the race' });
     const writes = [1, 2, 3, 4].map((at) =>
       takenBy(usersIn(at % 2 ? 'us' : 'eu').create(`u:race${at}`, { email: 'race' })),
     );

@@ -178,9 +178,11 @@ describe('an erasure', () => {
   });
 
   it('of an eventual entity rejects a write whose client had read the erased version', async () => {
-    const { name, erase, send } = await start('eventual');
+    const { name, create, erase, send } = await start('eventual');
     const { seen: observed } = await name('us', 'Maria');
     await erase('us');
+    // While the entity is erased, every update is rejected, whatever it has observed.
+    await create('us', 'Ada');
     const operations = [{ field: 'name', op: 'set', value: 'Maria' }];
     await expect(send('us', { kind: 'update', operations, observed })).rejects.toThrow('erased');
   });
