@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AtollError, type Written } from '@atoll/client';
 import type { RegionClient, WriteState } from '@atoll/client/admin';
+import { retryCall } from '@atoll/client/internal';
 import type { AcknowledgedWrite } from './load.js';
 import type { ReportProgress } from './phases.js';
 
@@ -41,7 +42,9 @@ export async function findMissingWrites(
   let done = 0;
   const lookUp = async (client: RegionClient, remaining: Iterator<AcknowledgedWrite>): Promise<void> => {
     for (let next = remaining.next(); next.done !== true; next = remaining.next()) {
-      const state = await stateOf(client, next.value.mutationId);
+      const { mutationId } = next.value;
+      // On a busy machine, this many lookups can overload the client or the region.
+      const state = await retryCall(() => stateOf(client, mutationId), { waitsForRoom: true });
       if (state === 'unknown' || !keptStates.has(state))
         missingIn.set(next.value, [...(missingIn.get(next.value) ?? []), client.region].sort());
       done += 1;
