@@ -33,15 +33,21 @@ function schemaOfGuide(): Atoll {
 
 type Rentals = Record<string, JsonObject | null>;
 
+/** SQL for a time with all its digits, and at least three decimals. A `Date` would lose the microseconds. */
+const isoOf = (column: string) =>
+  `regexp_replace(to_char(${column} at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US'), '0{1,3}$', '') || 'Z'`;
+
 async function readTable(sql: pg.Client): Promise<Rentals> {
-  const { rows: all } = await sql.query('select * from rental');
+  const { rows: all } = await sql.query(
+    `select *, ${isoOf('rented_at')} as rented, ${isoOf('returned_at')} as returned from rental`,
+  );
   return Object.fromEntries(
     all.map((row) => [
       row.rental_id,
       {
         customerId: String(row.customer_id),
-        rentedAt: row.rented_at.toISOString(),
-        returnedAt: row.returned_at?.toISOString() ?? null,
+        rentedAt: row.rented,
+        returnedAt: row.returned,
         remark: row.remark,
       },
     ]),
