@@ -75,8 +75,11 @@ export function createLiveTab(
     owner,
     needsShapes: () => schema.needsShapes,
     onHeartbeat({ shapes, deployment }) {
+      const bound = owner().deployment;
+      // Another tab may have noted a deployment since this stream was opened.
+      if (deployment !== undefined && deployment !== (bound ?? deployment)) return stream.onMisdirected();
       schema.onHeartbeat(shapes);
-      if (deployment !== undefined && owner().deployment === undefined)
+      if (deployment !== undefined && bound === undefined)
         unnotedDeployment = environment.notes.set(deploymentKey, deployment) ? undefined : deployment;
       for (const one of [...entities.values(), ...lists.byKey.values()]) one.onHeartbeat();
     },
@@ -359,8 +362,9 @@ export function createLiveTab(
 
   function clearNotes(keepsPending: boolean): void {
     const { notes } = environment;
-    const isOfPending = (key: string): boolean => key === deploymentKey || journal.isCopy(key);
-    for (const key of notes.keys()) if (!keepsPending || !isOfPending(key)) notes.set(key, undefined);
+    // The deployment stays until the store is empty.
+    const isKept = (key: string): boolean => key === deploymentKey || (keepsPending && journal.isCopy(key));
+    for (const key of notes.keys()) if (!isKept(key)) notes.set(key, undefined);
   }
 
   function forgetDeployment(): void {
@@ -390,7 +394,7 @@ export function createLiveTab(
     const due = [...entities.values()].filter((entity) => entity.isDue);
     const watchers = findWatchers();
     const isObserved = watchers.length > 0 || snapshots.isObserved;
-    const needsHeartbeat = due.length > 0 && !stream.maySend;
+    const needsHeartbeat = (due.length > 0 && !stream.maySend) || stream.isMisdirected;
     // HTTP/1.1 has six connections for all tabs. So a hidden tab closes its stream as soon as it has a
     // heartbeat.
     if (isObserved && environment.isVisible()) stream.follow(watchers);

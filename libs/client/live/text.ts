@@ -165,7 +165,8 @@ class FollowedText implements LiveText {
       this.tab.resume();
       // An editor that still has a replaced document gets rejections. So does one of another deployment.
       const isCurrent = text === this.text && this.generation === this.tab.generation;
-      const resets = isCurrent && !this.tab.stream.isMisdirected ? this.resets : -1;
+      if (isCurrent && this.tab.stream.isMisdirected) this.resets = -1;
+      const resets = isCurrent ? this.resets : -1;
       this.tab.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
     });
     return text;

@@ -275,6 +275,64 @@ describe('the deployment of the stored data', () => {
     expect(await stored('of-europe')).toMatchObject({ likes: 1 });
   });
 
+  it('stays if the store fails to discard the changes', async () => {
+    const { browser, live } = await changeOffline('undiscarded');
+    vi.spyOn(browser.store, 'clear').mockRejectedValueOnce(new Error('the disk has failed'));
+    await expect(live.clear({ discard: true })).rejects.toThrow('the disk has failed');
+    expect(await browser.store.readAll()).toHaveLength(1);
+    expect(browser.storage.notes.get('deployment')).toBe('europe');
+  });
+
+  /** A tab that has loaded a text in europe, and that the service now sends to another deployment. */
+  async function openMisdirected(id: string) {
+    await items().change(id, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'abc' });
+    const browser = startBrowser();
+    browser.moveTo('us', 'europe');
+    const item = browser.open().item(id);
+    const body = liveText(item, 'body');
+    const stop = body.subscribe(() => {});
+    await reach(body, 'fresh');
+    browser.proxy = () => 421;
+    browser.moveTo('us', 'europe');
+    await reach(item, 'denied');
+    return { browser, item, body, stop };
+  }
+
+  it('takes back a text that is typed in another deployment, and saves the next edit', async () => {
+    const { browser, item, body } = await openMisdirected('typed-elsewhere');
+    body.current().text.insert(3, 'XY');
+    await expect.poll(() => item.current().rejections).toMatchObject([{ text: 'abcXY' }]);
+    browser.proxy = () => false;
+    await reach(body, 'fresh');
+    body.current().text.insert(0, 'new ');
+    await item.saved();
+    expect((await stored('typed-elsewhere'))?.body).toBe('new abc');
+  });
+
+  it('accepts changes again when the service returns to it, even without a subscription', async () => {
+    const { browser, item, stop } = await openMisdirected('returned');
+    stop();
+    expect(() => item.change(like)).toThrow('another deployment');
+    browser.proxy = () => false;
+    await vi.waitFor(() => item.change(like), 15_000);
+    await item.saved();
+    expect((await stored('returned'))?.likes).toBe(1);
+  });
+
+  it('rejects the stream of another deployment that has opened before the first heartbeat', async () => {
+    const browser = startBrowser();
+    browser.moveTo('us', 'america');
+    // Another tab gets its first heartbeat while this one connects.
+    browser.proxy = (body) => {
+      browser.storage.notes.set('deployment', 'europe');
+      return body.includes('europe') && 421;
+    };
+    const list = browser.open().item.list('byList', { where: { list: 'unbound' } });
+    keep(list);
+    await expect.poll(() => list.current().state).toMatch(/denied|fresh/);
+    expect(list.current().state).toBe('denied');
+  });
+
   it.each([true, false])('is forgotten by a complete clear, with discard %s', async (discard) => {
     const { browser, live } = await changeOffline(`moved-${discard}`);
     browser.setOnline(!discard);
@@ -804,6 +862,29 @@ describe('a list', () => {
     slowStore.resolve();
     await expect.poll(() => item.current().value?.any).toBe(1);
     expect(shown).toEqual(new Set([0]));
+  });
+
+  it('does not base a splice on a row that the object has not shown', async () => {
+    const insert = (text: string, index = 0) =>
+      ({ field: 'body', op: 'splice', index, delete: 0, insert: text }) as const;
+    await items().change('unshown', [set('list', 'unshown'), insert('world')]);
+    const browser = startBrowser();
+    const live = browser.open();
+    const [item, list] = [live.item('unshown'), live.item.list('byList', { where: { list: 'unshown' } })];
+    keep(item, list);
+    await Promise.all([reach(item, 'fresh'), reach(list, 'fresh')]);
+    const slowStore = Promise.withResolvers<void>();
+    const update = browser.store.update.bind(browser.store);
+    vi.spyOn(browser.store, 'update').mockImplementation((...args) =>
+      slowStore.promise.then(() => update(...args)),
+    );
+    await items().change('unshown', insert('hello '));
+    await expect.poll(() => list.current().rows[0]?.value.body).toBe('hello world');
+
+    item.change(insert('!', item.current().value!.body.length));
+    slowStore.resolve();
+    expect((await item.saved()).rejections).toMatchObject([{ code: 'precondition_failed' }]);
+    expect((await stored('unshown'))?.body).toBe('hello world');
   });
 
   it('is not fresh after it was offline, until the new stream has sent its rows', async () => {

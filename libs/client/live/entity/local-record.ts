@@ -137,20 +137,19 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
 
   function addEdit(edit: MadeEdit, origin: Addition['origin'], isShown: boolean): void {
     const { record, value } = view;
-    const known = tab.lookUp(entity);
+    // The user sees the object, which shows a newer row only after the store has taken it.
+    const lookUp = (names?: readonly string[]): Known => {
+      const found = tab.lookUp(entity, names);
+      return isShown && record.value !== undefined ? { fields: found.fields } : found;
+    };
+    const known = lookUp();
     const basis = withRow(record, known);
     const shown = basis === record ? value : shownValueOf(basis);
     // A row with `select` cannot become the value, but the change is based on it. Until there is a value,
     // lists show the row.
     const beforeRow = basis.value === undefined ? emptyRecord(entity) : basis;
     const seen = {
-      ...withRow(
-        beforeRow,
-        tab.lookUp(
-          entity,
-          edit.operations.map(({ field }) => field),
-        ),
-      ),
+      ...withRow(beforeRow, lookUp(edit.operations.map(({ field }) => field))),
       changes: basis.changes,
     };
     const change =
@@ -163,13 +162,11 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
       !hasUncopied(),
     );
     additions = [...additions, addition];
-    const awaitsStore = isShown && value !== undefined;
-    const next = add(record, awaitsStore ? { ...addition, row: undefined } : addition, tab.textSync);
+    const next = add(record, addition, tab.textSync);
     // Only the new change is applied. `shownValue` would apply all pending changes again.
     const { fields } = tab.schema.complete(entity.type, { fields: next.fields, value: null });
-    const before = awaitsStore ? value : shown;
     if (!hasPreview(next)) show(next, next.value);
-    else show(next, fields ? preview(fields, before ?? null, change) : before);
+    else show(next, fields ? preview(fields, shown ?? null, change) : shown);
     reload();
   }
 
