@@ -25,6 +25,12 @@ function oldestVersions(): Versions {
   return Object.fromEntries(packages.map((name) => [name, oldestOf(name)]));
 }
 
+/** `@nestjs/apollo` 14.3.0 does not start on Fastify, even without Atoll. Any later version is tested. */
+async function newestWorkingVersions(): Promise<Versions> {
+  const versions = await newestVersions(packages);
+  return versions['@nestjs/apollo'] === '14.3.0' ? { ...versions, '@nestjs/apollo': '14.2.2' } : versions;
+}
+
 /** The test files that import the module or Nest. Those in `apps` test the region, which has its own Nest. */
 function filesWithNest(): string[] {
   const importsNest = /^(import|}).* from '(@atoll\/nestjs|@nestjs\/.+)';$/m;
@@ -47,7 +53,7 @@ it.for(['oldest', 'newest'])(
   'passes the tests of @atoll/nestjs with the %s Nest',
   { timeout: runMillisMax },
   async (age) => {
-    const versions = age === 'oldest' ? oldestVersions() : await newestVersions(packages);
+    const versions = age === 'oldest' ? oldestVersions() : await newestWorkingVersions();
     console.log(`The ${age} Nest:`, versions);
     const folder = join(repositoryRoot, '.cache', `nest-${age}`);
     await install(folder, versions);
