@@ -858,7 +858,7 @@ describe('a list', () => {
     await items().change('thawed', like);
     await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
 
-    item.change(set('gift', true));
+    item.change({ field: 'gift', op: 'enable' });
     slowStore.resolve();
     await expect.poll(() => item.current().value?.any).toBe(1);
     expect(shown).toEqual(new Set([0]));
