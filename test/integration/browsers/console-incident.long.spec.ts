@@ -75,7 +75,8 @@ it('names the hanging region in its runbook, with tables, and with commands for 
   for (const region of names) expect(status).toContain(`${region}=${regions.url(region)}`);
   expect(status).not.toContain(token);
   await runbook.getByRole('button', { name: 'the whole region' }).click();
-  await runbook.getByText(/escrow revoke .* --region eu --from us /).waitFor();
+  // A linked runbook can be about another region.
+  await runbook.getByText(/escrow revoke .* --region HEALTHY_REGION --from AFFECTED_REGION /).waitFor();
   await page.setViewportSize({ width: 390, height: 844 });
   expect(await tooWide(page)).toEqual([]);
   expect(await violations(page)).toEqual([]);
