@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { findCacheDirectory } from '@atoll/devstack/programs/cache-directory.js';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
-import { kafkaJars } from '@atoll/devstack/programs/stack-programs.js';
+import { kafkaJarsName } from '@atoll/devstack/programs/stack-programs.js';
 import { startStack } from '@atoll/devstack/stack.js';
 import { repositoryRoot } from '../paths.js';
 import { reports, say, shell } from './processes.js';
@@ -30,7 +30,7 @@ async function saveImages(file: string): Promise<void> {
 
 async function downloadKafka(): Promise<string> {
   const { found, wanted } = findCacheDirectory();
-  const jars = join(found ?? wanted, kafkaJars);
+  const jars = join(found ?? wanted, kafkaJarsName());
   if (!existsSync(jars)) await (await startStack({ regions: ['us'], portBase: 0 })).stop();
   return jars;
 }

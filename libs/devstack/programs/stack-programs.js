@@ -21,8 +21,11 @@ export function kafkaKeyOf(project) {
   return createHash('sha256').update(readFileSync(project)).digest('hex').slice(0, 12);
 }
 
-/** The directory of the cache with Kafka's jar files. */
-export const kafkaJars = `kafka-${kafkaKeyOf(kafkaProject)}-jars`;
+/**
+ * The directory of the cache with Kafka's jar files. It is a function, because the CommonJS bundle of the
+ * test kit loads this module, and does not have the project.
+ */
+export const kafkaJarsName = () => `kafka-${kafkaKeyOf(kafkaProject)}-jars`;
 
 export const serversNeedWsl =
   'On Windows, Postgres and Kafka need WSL: run the command there. Regions in memory work without it.';
@@ -60,7 +63,7 @@ function hasUserName() {
 function programsOf({ postgres, kafka }) {
   const { found, wanted } = findCacheDirectory();
   // Maven is slow to start, and needed only once.
-  const isKafkaDownloaded = existsSync(join(found ?? wanted, kafkaJars));
+  const isKafkaDownloaded = existsSync(join(found ?? wanted, kafkaJarsName()));
   return [
     ...(postgres ? /** @type {const} */ (['postgres']) : []),
     ...(kafka ? /** @type {const} */ (['java']) : []),
