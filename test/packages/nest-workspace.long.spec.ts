@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it, onTestFailed, onTestFinished } from 'vitest';
 import { descendants, identify, isAlive } from '@atoll/devstack/processes/processes.js';
@@ -30,7 +30,10 @@ function edit(path: string, from: string, to: string): void {
 }
 
 beforeAll(() => {
-  const filter = (path: string): boolean => !/^(\.git|\.atoll|node_modules|dist)$/.test(basename(path));
+  // A workspace has its own `node_modules` where it needs another version than the root has.
+  const filter = (path: string): boolean =>
+    /^(apps|libs)\/[^/]+\/node_modules\b/.test(relative(repositoryRoot, path)) ||
+    !/^(\.git|\.atoll|node_modules|dist)$/.test(basename(path));
   cpSync(repositoryRoot, clone, { recursive: true, filter });
   mkdirSync(join(clone, 'node_modules'));
   for (const name of readdirSync(join(repositoryRoot, 'node_modules'))) {
