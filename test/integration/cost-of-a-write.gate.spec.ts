@@ -56,9 +56,11 @@ it('a write of the client library to an entity in memory takes one statement', a
 
 it('a write of 100 bytes stores at most 470 bytes of event, and 115 of mutation record, without indexes', async () => {
   await write();
+  // A few events, chosen by their hash, also store a proof of 96 bytes: see stored-proofs.ts.
   const rows = await execute(
     database.url,
-    `select (select max(pg_column_size(event)) from atoll.event where entity_type = 'profile') as event,
+    `select (select max(pg_column_size(event)) from atoll.event
+         where entity_type = 'profile' and proof = '') as event,
        (select max(pg_column_size(mutation)) from atoll.mutation where entity_type = 'profile') as mutation`,
   );
   const [sizes] = rows as readonly Readonly<Record<string, number>>[];
