@@ -1,6 +1,6 @@
 # One release is one region. docs/operating/kubernetes.md has the commands.
 
-# Required: the image that you built and pushed, such as registry.example.org/atoll-region:0.2.0.
+# Required: the image that you built and pushed, such as registry.example.org/atoll-region:0.3.0.
 image: ''
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

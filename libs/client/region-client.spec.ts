@@ -79,6 +79,28 @@ describe('a client behind a load balancer', () => {
     await expect(write).rejects.toMatchObject({ wasSent: true, cause: { code: 'ECONNREFUSED' } });
   });
 
+  it.for([
+    { retry: 'reaches no process', second: status(503), code: 'unavailable' },
+    {
+      retry: 'is rejected',
+      second: status(409, '{"code":"precondition_failed","retryable":false}'),
+      code: 'precondition_failed',
+    },
+  ])(
+    'says that an interrupted command may have been executed, if its retry $retry',
+    async ({ second, code }) => {
+      const failureOf = (dryRun: boolean): Promise<unknown> => {
+        script = [(response) => response.destroy(), second];
+        return client
+          .request('POST /v1/admin/upgrade/finish', { body: { dryRun } })
+          .catch((error: unknown) => error);
+      };
+      const mayBeExecuted = expect.stringContaining('may have been executed');
+      expect(await failureOf(false)).toMatchObject({ code, message: mayBeExecuted });
+      expect(await failureOf(true)).not.toMatchObject({ message: mayBeExecuted });
+    },
+  );
+
   it('retries an erasure with the same mutation id', async () => {
     const keys: unknown[] = [];
     script = [status(502), status(200, '{}')].map((respond) => (response) => {

@@ -1,6 +1,6 @@
 import type { BatchResult, DryRunResult, FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
-import { clientClosed, isBadGateway, NoResponse, RequestRejected } from './errors.js';
+import { AtollError, clientClosed, isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
 import { misdirectedStatus, type ExpectedDeployment } from './http/http-connection.js';
@@ -177,7 +177,12 @@ export function connectRegion(
     isIdempotentAdminCall(one) ||
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
   const respond = async (one: ApiCall): Promise<unknown> => {
-    const body = bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name);
+    const attemptsMax = isRetried(one) ? processAttemptsMax : 1;
+    const isOfOperator = attemptsMax > 1 || isAdminCall(one);
+    const body = bodyOf(
+      await (isOfOperator ? untilProcessResponds(one, call, attemptsMax) : call(one)),
+      name,
+    );
     if (hasDeniedChange(one, body)) renewToken(network, token);
     return body;
   };
@@ -235,8 +240,12 @@ function hasDeniedChange({ route }: ApiCall, body: unknown): boolean {
  * True for an admin call that is safe to retry. An erasure needs a mutation id, or its retry would also erase
  * the writes since the first attempt.
  */
-function isIdempotentAdminCall({ path, headers }: ApiCall): boolean {
-  return path === '/v1/admin/erase' ? 'idempotency-key' in headers : path.startsWith('/v1/admin/');
+function isIdempotentAdminCall(call: ApiCall): boolean {
+  return call.path === '/v1/admin/erase' ? 'idempotency-key' in call.headers : isAdminCall(call);
+}
+
+function isAdminCall({ path }: ApiCall): boolean {
+  return path.startsWith('/v1/admin/');
 }
 
 /**
@@ -249,29 +258,46 @@ const processAttemptsMax = 8;
  * Retries a call at once while it reaches no process. The admin address of a region also leads to processes
  * that start or stop.
  *
- * @throws NoResponse with the advice to use that address, if a load balancer has responded to each attempt
+ * @throws the error of the last attempt. It says so if any attempt may have changed something, and gives the
+ *   advice to use the admin address if a load balancer has responded
  */
-async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
+async function untilProcessResponds(
+  call: ApiCall,
+  send: (call: ApiCall) => Promise<HttpResponse>,
+  attemptsMax: number,
+): Promise<HttpResponse> {
   let wasSent = false;
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await call();
+      return await send(call);
     } catch (error) {
-      if (!(error instanceof NoResponse)) throw error;
-      wasSent ||= error.wasSent;
-      const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
-      const isInterrupted =
-        error instanceof ConnectionFailed ||
-        code === 'ECONNREFUSED' ||
-        code === 'ECONNRESET' ||
-        isBadGateway(error);
-      if (isInterrupted && attempt < processAttemptsMax) continue;
-      if (isBadGateway(error))
-        error.message +=
-          '. If the region is running, use its admin address, ' +
-          'which also reaches processes that are not ready';
-      // An earlier attempt may have been executed.
-      throw Object.assign(error, { wasSent });
+      if (error instanceof NoResponse) {
+        wasSent ||= error.wasSent;
+        if (isInterrupted(error) && attempt < attemptsMax) continue;
+        if (isBadGateway(error))
+          error.message +=
+            '. If the region is running, use its admin address, ' +
+            'which also reaches processes that are not ready';
+        Object.assign(error, { wasSent });
+      }
+      // A refused connection or a rejection of the retry says nothing about an earlier attempt.
+      if (wasSent && mayChange(call) && error instanceof AtollError)
+        error.message += '. The command may have been executed: check its result before you continue';
+      throw error;
     }
   }
+}
+
+function isInterrupted(error: NoResponse): boolean {
+  const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
+  return (
+    error instanceof ConnectionFailed ||
+    code === 'ECONNREFUSED' ||
+    code === 'ECONNRESET' ||
+    isBadGateway(error)
+  );
+}
+
+function mayChange({ method, body }: ApiCall): boolean {
+  return method !== 'GET' && (body as { readonly dryRun?: boolean } | undefined)?.dryRun !== true;
 }

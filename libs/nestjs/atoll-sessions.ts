@@ -134,15 +134,6 @@ export class AtollSessions<S = unknown, Deployment = unknown> {
   }
 }
 
-// It is not a member of the class, because the compiler must reject a call.
-Object.defineProperty(AtollSessions.prototype, 'current', {
-  value(): never {
-    throw new TypeError(
-      'AtollSessions.current() was removed, because a lock or a queue could give it the session of another user; take the session as a parameter of the handler, vote(@AtollSession() session), and pass it to your providers. A guard or an interceptor calls await sessions.resolve(request), and a job calls sessions.run(options, (session) => …)',
-    );
-  },
-});
-
 function jobSessionsOf(scope: RequestScope): unknown {
   const [example] = scope.deployments.names;
   if (example === undefined) return scope.session(undefined);

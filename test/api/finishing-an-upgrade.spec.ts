@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { useFastClock } from '../fast-clock.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
@@ -10,14 +13,14 @@ const urls: Record<string, string> = {};
 let servers: MemoryApiServers;
 
 const atoll = (...args: string[]) => runAtoll(urls, args);
-const writingNewForms = () => regions.filter((region) => servers.at(region).process.protocol.mayWrite(2));
+const writingNewForms = () => regions.filter((region) => servers.at(region).process.protocol.mayWrite(3));
 
 beforeAll(async () => {
   servers = await MemoryApiServers.started();
   for (const region of regions) {
     urls[region] = (await servers.listen(region)).base;
     // As the migration leaves a database of the previous release.
-    servers.databases.get(region)!.protocol = { inUse: 1, isSwitched: false };
+    servers.databases.get(region)!.protocol = { inUse: 2, isSwitched: false };
   }
   await vi.waitFor(() => expect(writingNewForms()).toEqual([]), apiServerStartMillisMax);
 }, 2 * apiServerStartMillisMax);
@@ -32,8 +35,8 @@ it('names the command in the status', async () => {
 
 it('only checks without --apply', async () => {
   const { code, out } = await atoll('upgrade', 'finish');
-  expect([code, out]).toEqual([0, expect.stringContaining('not switched to protocol version 2: eu, us')]);
-  expect(servers.databases.get('us')!.protocol.inUse).toBe(1);
+  expect([code, out]).toEqual([0, expect.stringContaining('not switched to protocol version 3: eu, us')]);
+  expect(servers.databases.get('us')!.protocol.inUse).toBe(2);
 });
 
 it('refuses while a region is cut off', async () => {
@@ -41,7 +44,34 @@ it('refuses while a region is cut off', async () => {
   const { code, err } = await atoll('upgrade', 'finish', '--apply').finally(() => servers.heal());
   expect(code).not.toBe(0);
   expect(err).toContain("region 'eu' does not respond");
-  expect(servers.databases.get('us')!.protocol.inUse).toBe(1);
+  expect(servers.databases.get('us')!.protocol.inUse).toBe(2);
+});
+
+it('says that the command may have been executed if the region stops after it has received it', async () => {
+  const stopping = createServer((request) => {
+    stopping.close();
+    request.socket.destroy();
+  });
+  await once(stopping.listen(0, '127.0.0.1'), 'listening');
+  const us = `http://127.0.0.1:${(stopping.address() as AddressInfo).port}`;
+  const { code, err } = await runAtoll({ us }, ['upgrade', 'finish', '--apply']);
+  expect([code, err]).toEqual([3, expect.stringContaining('may have been executed')]);
+});
+
+it('shows the version of each region if one is cut off just after the switch', async () => {
+  servers.cut();
+  await servers.at('us').process.log.protocol.switchTo(3);
+  await expect.poll(writingNewForms).toEqual(['us']);
+  const upgrade = async () => /The upgrade.*\n((?: .*\n)*)/.exec((await atoll('status')).out)?.[1];
+  await expect.poll(upgrade).toBe(`  done in: us
+  not done in: eu
+  to finish it:
+    1. let eu reach us, and wait
+  it cannot be undone
+`);
+  servers.databases.get('us')!.protocol = { inUse: 2, isSwitched: false };
+  await expect.poll(writingNewForms).toEqual([]);
+  servers.heal();
 });
 
 it('switches all regions', { timeout: apiServerStartMillisMax }, async () => {
@@ -50,7 +80,7 @@ it('switches all regions', { timeout: apiServerStartMillisMax }, async () => {
     apiServerStartMillisMax,
   );
   const { code, out } = await atoll('upgrade', 'finish', '--apply');
-  expect([code, out]).toEqual([0, 'the upgrade is finished: all regions use protocol version 2\n']);
+  expect([code, out]).toEqual([0, 'the upgrade is finished: all regions use protocol version 3\n']);
   expect(writingNewForms()).toEqual(regions);
   expect((await atoll('status')).out).not.toContain('upgrade');
 });

@@ -122,6 +122,18 @@ describe('the settings of the regions', () => {
     expect(unfinishedOperations(regions.map((region) => topologyOf(region, { public: both })))).toEqual([]);
   });
 
+  it('show incompatible versions as the region with the highest version reports them', () => {
+    const deploy = (pendingIn: readonly string[], back: readonly object[]) => [
+      { operation: 'deploy', summary: 'The releases differ', harmful: true, pendingIn, forward: [], back },
+    ];
+    const found = unfinishedOperations([
+      // A region of version 0.2 names all regions, and states no version.
+      { ...topologyOf('ap'), operations: deploy(['ap', 'eu', 'us'], [{ action: 'deploy' }]) },
+      { ...topologyOf('us'), protocolVersion: 3, operations: deploy(['ap'], []) },
+    ] as unknown as Topology[]);
+    expect(found).toMatchObject([{ pendingIn: ['ap'], back: [] }]);
+  });
+
   it('show a region that only some have added', () => {
     const found = unfinishedOperations([
       topologyOf('us'),

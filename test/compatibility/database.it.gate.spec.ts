@@ -1,5 +1,8 @@
+import pg from 'pg';
 import { expect, it } from 'vitest';
-import { verify } from '@atoll/client/admin';
+import { migrate } from '@atoll/adapters/postgres/migrate.js';
+import { migrations } from '@atoll/adapters/postgres/migrations.js';
+import { finishUpgrade, verify } from '@atoll/client/admin';
 import { execute } from '../integration/own-database.js';
 import { passDay } from '../integration/retention/pass-days.js';
 import { askAgain, recordAnswers, type Answers, type Database } from './database-answers.js';
@@ -94,7 +97,7 @@ async function writeAndVerify(
 }
 
 it.for(dumps.versions)(
-  'migrates, reads and continues the databases of protocol version %s, also with further columns',
+  'migrates, reads and continues the databases of protocol version %s, also after the switch and with further columns',
   { timeout: 400_000 },
   async (version) => {
     const { entities, sql } = await dumps.read(version);
@@ -102,7 +105,7 @@ it.for(dumps.versions)(
     const urls = { us: await restore('us', sql.us), eu: await restore('eu', sql.eu) };
     await expectReadable(() =>
       withRegions(urls, { us: schema, eu: schema }, async (regions) => {
-        const { servers, us, eu, converge } = regions;
+        const { servers, us, eu, admins, converge } = regions;
         await converge();
         for (const region of [us, eu]) expect(await readEntities(region, names)).toMatchObject(entities);
         const range = { gte: '2026-05-01T00:00:00Z', lte: '2026-05-01T00:00:00Z' };
@@ -113,9 +116,41 @@ it.for(dumps.versions)(
           .toContain('large');
         await writeAndVerify(regions, names);
         await execute(urls.us, addColumns);
+        await finishUpgrade(admins[0]!, { dryRun: false });
+        await expect.poll(() => [us, eu].map(({ protocol }) => protocol.inUse)).toEqual([3, 3]);
         await passDay([urls.us, urls.eu]);
         await writeAndVerify(regions, names);
       }),
     );
   },
 );
+
+const undoSwitch = 'update atoll.migration set oldest_protocol_version = 1, is_switched = false';
+
+/** As the start of version 0.2 leaves a database of 0.1. */
+async function restoreUnswitched(region: string, dump: string): Promise<string> {
+  const url = await restore(region, dump);
+  const client = new pg.Client(url);
+  await client.connect();
+  await client.query('begin');
+  await migrate(client, migrations.slice(0, 3));
+  await client.query(`${undoSwitch}; commit`);
+  await client.end();
+  return url;
+}
+
+// `test:upgrade --since` runs the real processes of 0.2 beside such a database.
+it('continues databases of 0.1 that 0.2 has migrated, but not switched', { timeout: 400_000 }, async () => {
+  const { entities, sql } = await dumps.read('1');
+  const names = Object.keys(entities);
+  const urls = { us: await restoreUnswitched('us', sql.us), eu: await restoreUnswitched('eu', sql.eu) };
+  await withRegions(urls, { us: schema, eu: schema }, async (regions) => {
+    const { us, eu, converge } = regions;
+    await converge();
+    for (const region of [us, eu]) expect(await readEntities(region, names)).toMatchObject(entities);
+    // eu now responds as a region of 0.2 without the switch does.
+    await execute(urls.eu, undoSwitch);
+    await expect.poll(() => eu.log.protocol.read()).toEqual({ inUse: 2, isSwitched: true });
+    await writeAndVerify(regions, names);
+  });
+});

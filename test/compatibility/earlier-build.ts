@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repositoryRoot } from '../paths.js';
 
@@ -10,7 +10,7 @@ export const releasedCommit = readFileSync(
 ).trim();
 
 /**
- * Builds a commit in an empty directory, with its own dependencies.
+ * Builds a commit in a new directory, with its own dependencies.
  *
  * @returns the paths of its region service, its client library and its schema
  */
@@ -18,6 +18,7 @@ export function buildCommit(
   ref: string,
   directory: string,
 ): { readonly program: string; readonly client: string; readonly schema: string } {
+  mkdirSync(directory);
   const run = (file: string, ...args: readonly string[]) =>
     execFileSync(file, args, { cwd: directory, stdio: 'inherit' });
   run('git', '-C', repositoryRoot, 'archive', '--output', join(directory, 'sources.tar'), ref);

@@ -34,8 +34,7 @@ async function handle(session: Session, key: string): Promise<void> {
 }
 
 /**
- * Keyed requests whose attempts use the client libraries and the regions of both builds. Only this build
- * numbers writes (PROTOCOL §5).
+ * Keyed requests whose attempts use the client libraries and the regions of both builds.
  */
 export class MixedRetries {
   private readonly keys: string[] = [];

@@ -54,6 +54,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-2g/http-api.json.gz': 'fc8cffc7c9e2fa35cdcd41538d778f558da273dca24a6033e3eb4240e97fba9a',
   'protocol-2g/migrations.json': '7ed04244c5343d41a797e01446dfcffa6367d6e356c76d92aab07f10e9173e5c',
   'protocol-2g/purge.json': '98934479d4a6e386c0c3fe51d9ccf257c10b6cb0f2052dffa8347d52637b604f',
+  'protocol-3/http-api.json.gz': '0016dd577295ea3ab51f6b4897544b4aea90fec86f7abf71510596ea44de0ca6',
+  'protocol-3/migrations.json': 'eadbab7b0d040ad57000fa402b3074816c62560c1795ec1b41196e2e133da6d5',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

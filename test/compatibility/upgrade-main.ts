@@ -1,7 +1,8 @@
 /**
- * `node scripts/run.mjs test:upgrade [REF] [--rate N]`: starts regions of the released commit, or of REF.
- * Under a load of N requests per second, it upgrades a region, rolls it back, upgrades all regions, and makes
- * the switch.
+ * `node scripts/run.mjs test:upgrade [REF] [--rate N] [--since FIRST]`: starts regions of the released commit,
+ * or of REF. Under a load of N requests per second, it upgrades a region, rolls it back, upgrades all regions,
+ * and makes the switch. With `--since`, the commit FIRST creates the databases, and the upgrade from it is
+ * left without its switch.
  */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
@@ -90,6 +91,15 @@ async function findWrongSums(
   return failures;
 }
 
+/** A creation of units needs the agreement of all regions, whatever their versions. */
+async function createStock(admins: readonly RegionClient[]): Promise<void> {
+  const operations = [{ field: 'units', op: 'increment', by: 30 }];
+  for (const admin of admins) {
+    const options = { mutationId: randomUUID(), ifNoneMatch: '*' } as const;
+    await admin.change({ type: 'stock', id: admin.region }, { operations }, options);
+  }
+}
+
 function printLoggedErrors({ stack, processes }: ServerRegions): void {
   for (const { name } of processes) {
     const path = join(stack.descriptor.logDirectory, `${name}.log`);
@@ -100,9 +110,15 @@ function printLoggedErrors({ stack, processes }: ServerRegions): void {
 }
 
 /** @returns the failures */
-async function upgradeFrom(ref: string, perSecond: number, directory: string): Promise<readonly string[]> {
-  const earlier = buildCommit(ref, directory);
-  const { module, types } = await loadSchema(earlier.schema);
+async function upgradeFrom(
+  ref: string,
+  since: string | undefined,
+  perSecond: number,
+  directory: string,
+): Promise<readonly string[]> {
+  const earlier = buildCommit(ref, join(directory, 'earlier'));
+  const first = since === undefined ? earlier : buildCommit(since, join(directory, 'first'));
+  const { module, types } = await loadSchema(first.schema);
   const exits: string[] = [];
   const running = await startRegions({
     regions,
@@ -110,7 +126,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
     portBase: 0,
     processesPerRegion: 2,
     hasLoadBalancers: true,
-    program: earlier.program,
+    program: first.program,
     schema: module,
     // The load balancer notices a stop before the process closes its ports.
     environment: { ATOLL_STOP_DELAY_SECONDS: '1' },
@@ -140,6 +156,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
       'us-2 restarts with the earlier build': replace('us-2', earlier.program),
       'us-2 has the new build too': replace('us-2', regionProgram),
       'requests are retried with clients and regions of both builds': () => retries.begin(),
+      'each region creates a bounded counter': () => createStock(admins),
       'us-1 is rolled back': replace('us-1', earlier.program),
       'us-2 is rolled back': replace('us-2', earlier.program),
       'the requests are retried after the rollback': () => retries.retry(),
@@ -159,7 +176,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
         running.signal(last, 'SIGCONT');
         await until(() => exits.length > 0, { millisMax: patienceMillis });
         assert.match(exits.shift()!, new RegExp(last));
-        await assert.rejects(running.replace(last, earlier.program), /needs at least protocol version 2/);
+        await assert.rejects(running.replace(last, earlier.program), /needs at least protocol version 3/);
       },
       [`${last} is upgraded`]: replace(last, regionProgram),
       'the requests are retried after the switch': () => retries.retry(),
@@ -185,6 +202,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
   };
   try {
     await untilHealthy(admins);
+    if (first !== earlier) for (const { name } of running.processes) await replace(name, earlier.program)();
     const report = await rehearse({ name: `upgrade from ${ref}`, plan }, deployment, say, (describe, work) =>
       withProgress({ warn: say }, describe, work),
     );
@@ -203,7 +221,7 @@ async function upgradeFrom(ref: string, perSecond: number, directory: string): P
 
 const { positionals, values } = parseArgs({
   allowPositionals: true,
-  options: { rate: { type: 'string', default: '12' } },
+  options: { rate: { type: 'string', default: '12' }, since: { type: 'string' } },
 });
 const perSecond = Number(values.rate);
 if (!(perSecond >= 1))
@@ -211,7 +229,9 @@ if (!(perSecond >= 1))
 const ref = positionals[0] ?? releasedCommit;
 const directory = makeTemporaryDirectory('atoll-upgrade-');
 say(`building ${ref}`);
-const failures = await upgradeFrom(ref, perSecond, directory).catch((error: unknown) => [messageOf(error)]);
+const failures = await upgradeFrom(ref, values.since, perSecond, directory).catch((error: unknown) => [
+  messageOf(error),
+]);
 await rm(directory, { recursive: true });
 for (const failure of failures) say(failure);
 say(`the upgrade from ${ref} has ${failures.length === 0 ? 'passed' : 'failed'}`);

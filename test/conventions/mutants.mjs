@@ -1936,15 +1936,6 @@ export const mutants = [
   // Against the rules of the purge.
   {
     rule: '§17',
-    name: 'purge: a closing record is written before the switch',
-    file: 'libs/engine/retention/purges.ts',
-    find: 'protocol.mayWrite(2) ?',
-    replace: 'protocol.mayWrite(1) ?',
-    spec: 'libs/engine/retention/purges.spec.ts',
-    test: 'stays until the switch',
-  },
-  {
-    rule: '§17',
     name: 'purge: a closing record is written while events do not become stable',
     file: 'libs/engine/retention/purges.ts',
     find: 'if (covers(peerTracker.stable(state.shard), stored))',
@@ -1968,7 +1959,7 @@ export const mutants = [
     find: 'if (shard === 0) await',
     replace: 'if (shard < 0) await',
     spec: 'libs/engine/retention/purges.spec.ts',
-    test: 'stays until the switch',
+    test: 'is purged if its type gets expires later',
   },
   {
     rule: '§17',

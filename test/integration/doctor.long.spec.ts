@@ -174,7 +174,7 @@ it('fails for a listener without TLS beyond loopback, and advises the variable t
   expect(checksOf(report)).toMatchObject([
     {
       result: 'failed',
-      found: expect.stringMatching(/without TLS.*set `tls`.*variable ATOLL_TRUST_NETWORK=true/),
+      found: expect.stringMatching(/without TLS.*set `tls`.*set `trustNetwork: true`/),
     },
   ]);
 });

@@ -18,7 +18,7 @@ import { pauseImage } from './start-node.js';
 import { steps } from './steps.js';
 
 /** The name on the page. */
-const regionImage = 'registry.example.org/atoll-region:0.2.0';
+const regionImage = 'registry.example.org/atoll-region:0.3.0';
 
 async function saveImages(file: string): Promise<void> {
   await shell(`

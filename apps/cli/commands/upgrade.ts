@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
-import { RequestRejected } from '@atoll/client';
 import { finishUpgrade } from '@atoll/client/admin';
-import { CommandFailed, exitCodes } from '../terminal/exit.js';
+import { exitCodes } from '../terminal/exit.js';
 import { dryRunNote } from '../terminal/output.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
 import type { Invocation } from './invocation.js';
@@ -14,13 +13,7 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
     .action((flags: EndpointFlags & { readonly apply?: boolean }) =>
       invocation.run(async (output) => {
         const region = await connectRegion(flags);
-        const result = await finishUpgrade(region, { dryRun: flags.apply !== true }).catch(
-          (error: unknown) => {
-            if (!(error instanceof RequestRejected) || error.code !== 'route_not_found') throw error;
-            const message = `an earlier version of Atoll still runs in ${region.region}: replace all of its processes first`;
-            throw new CommandFailed(exitCodes.rejected, message, { cause: error });
-          },
-        );
+        const result = await finishUpgrade(region, { dryRun: flags.apply !== true });
         const { applied, protocolVersion, pendingIn } = result;
         const version = `protocol version ${protocolVersion}`;
         output.answer(result, () => {

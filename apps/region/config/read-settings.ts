@@ -53,8 +53,6 @@ export function withNamesOfFile(message: string, environment: Environment): stri
     const [name] = definitions.find(([, { env }]) => env === variable) ?? [];
     // Each process has its own `advertise`, and all have the same file.
     if (name === undefined || name === 'advertise' || name === 'advertiseHttp') return all;
-    // Version 0.1 rejects a file with this key, so it would prevent a rollback.
-    if (name === 'trustNetwork') return all;
     if (nonEmpty(environment[variable]) ?? nonEmpty(environment[`${variable}_FILE`])) return all;
     return value === undefined ? `\`${name}\`` : `\`${name}: ${value.replace(/^'|'$/g, '')}\``;
   });

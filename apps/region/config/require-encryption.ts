@@ -23,6 +23,6 @@ export async function requireEncryption(settings: Settings): Promise<void> {
   ].filter((remedy) => remedy !== false);
   if (remedies.length > 0)
     throw new SettingsError(
-      `data and tokens would cross the network without TLS: ${remedies.join('; ')}. If the network is encrypted or private, set the environment variable ATOLL_TRUST_NETWORK=true instead`,
+      `data and tokens would cross the network without TLS: ${remedies.join('; ')}. If the network is encrypted or private, set ATOLL_TRUST_NETWORK=true instead`,
     );
 }

@@ -240,7 +240,7 @@ export const settingDefinitions = {
     example: 'true',
     schema: z.stringbool().default(false),
     description:
-      'Accepts listeners and connections without TLS beyond loopback. Set it only if the network is encrypted or private, as with a service mesh or a VPN. Otherwise anyone on the network can read all data and tokens. Use the variable while you may roll back to 0.1, which rejects this key in a settings file',
+      'Accepts listeners and connections without TLS beyond loopback. Set it only if the network is encrypted or private, as with a service mesh or a VPN. Otherwise anyone on the network can read all data and tokens',
   },
   trustStorage: {
     env: 'ATOLL_TRUST_STORAGE',

@@ -69,10 +69,8 @@ function describeStep(step: OperatorStep): Step {
       return byHand(`stop all processes of ${step.region}`);
     case 'take-out':
       return byHand(`take ${step.region} out of the settings of all regions`);
-    case 'deploy':
-      return byHand(`give ${step.region} the release that all regions should run`);
     case 'upgrade':
-      return byHand(`replace the processes of ${step.region} that have the previous version`);
+      return byHand(`replace the processes of ${step.region} that have an earlier version`);
     case 'finish-upgrade':
       return run('switch all regions to the new protocol version', 'upgrade finish');
     case 'roll-back':

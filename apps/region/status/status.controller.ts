@@ -78,6 +78,7 @@ export class StatusController {
       actor,
       process,
       version: status.version,
+      protocolVersion: status.protocolVersion,
       regions: this.identity.allRegions,
       shards,
       owned,

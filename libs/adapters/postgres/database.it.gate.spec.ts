@@ -280,11 +280,15 @@ describe('migrations', () => {
     await open();
   });
 
-  test('keep the protocol version of a database that the previous release has created', async () => {
+  test.for([
+    { steps: 1, inUse: 1 },
+    { steps: 3, inUse: 1 },
+    { steps: 3, inUse: 2 },
+  ])('give a database with $steps steps and protocol $inUse the version 2', async ({ steps, inUse }) => {
     await sql.query('begin');
-    await migrate(sql, migrations.slice(0, 1));
-    await sql.query('update atoll.migration set oldest_protocol_version = 1; commit');
-    expect(await (await open()).protocol.read()).toEqual({ inUse: 1, isSwitched: false });
+    await migrate(sql, migrations.slice(0, steps));
+    await sql.query(`update atoll.migration set oldest_protocol_version = ${inUse}; commit`);
+    expect(await (await open()).protocol.read()).toEqual({ inUse: 2, isSwitched: false });
   });
 
   test('make a running process restart if a restore has undone one', async () => {

@@ -81,7 +81,7 @@ export async function migrate(client: ClientBase, steps: readonly Migration[] = 
   await ensureMigrationTable(client);
   await lockDatabaseSchema(client);
   const pending = await pendingMigrations(client, steps);
-  // An existing database keeps its protocol version until the switch, see `ProtocolStore`.
+  // An existing database gets the oldest version that this build writes, until the switch.
   const protocolVersion = pending.length === steps.length ? ownProtocol.version : ownProtocol.oldest;
   for (const step of pending) await applyStep(client, step, protocolVersion);
 }

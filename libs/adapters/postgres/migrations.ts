@@ -43,6 +43,8 @@ export const migrations: readonly Migration[] = [
   { number: 1, name: 'initial schema', sql: databaseSchema },
   { number: 2, name: 'protocol switch', sql: protocolSwitch },
   { number: 3, name: 'purge', sql: purgeSchema },
+  // The row of this step raises the protocol version of a database to at least 2, see `migrate`.
+  { number: 4, name: 'protocol 3', sql: '' },
 ];
 
 /**

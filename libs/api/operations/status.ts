@@ -99,6 +99,9 @@ const topology = z
     actor: z.string(),
     process: z.string().meta({ description: 'The process that responds' }),
     version: z.string().meta({ description: 'The version of Atoll that this process runs' }),
+    protocolVersion: z.number().int().optional().meta({
+      description: 'The protocol version in which this region writes. A region of version 0.2 omits it',
+    }),
     regions: z.array(z.string()),
     shards: z.number().int(),
     owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),

@@ -11,7 +11,10 @@ export type UnfinishedOperation = Topology['operations'][number];
  * compared.
  */
 export function withSettingsCompared(topology: Topology, all: readonly Topology[]): Topology {
-  return { ...topology, operations: [...topology.operations, ...additions(all), ...rotations(all)] };
+  const reported = topology.operations.map((one) =>
+    one.operation === 'upgrade' ? withStatedVersions(one, all) : one,
+  );
+  return { ...topology, operations: [...reported, ...additions(all), ...rotations(all)] };
 }
 
 /** Each operation once, as the region reports it that reaches most others and finds most left to do. */
@@ -20,8 +23,16 @@ export function unfinishedOperations(all: readonly Topology[]): readonly Unfinis
     forward.filter(({ action }) => action === 'start').length;
   const waits = ({ forward }: UnfinishedOperation): number =>
     forward.filter(({ action }) => action === 'resolve').length;
+  // Only the region with the highest version knows all regions whose version is too low.
+  const newest = all
+    .toSorted((a, b) => (b.protocolVersion ?? 0) - (a.protocolVersion ?? 0))
+    .find(({ operations }) => operations.some(({ operation }) => operation === 'deploy'));
   const reports = all
-    .flatMap((topology) => withSettingsCompared(topology, all).operations)
+    .flatMap((topology) =>
+      withSettingsCompared(topology, all).operations.filter(
+        ({ operation }) => operation !== 'deploy' || topology === newest,
+      ),
+    )
     .toSorted(
       (a, b) =>
         Number(b.harmful) - Number(a.harmful) ||
@@ -30,6 +41,23 @@ export function unfinishedOperations(all: readonly Topology[]): readonly Unfinis
         waits(b) - waits(a),
     );
   return reports.filter((one) => one === reports.find(({ summary }) => summary === one.summary));
+}
+
+/**
+ * Completes one region's view of an upgrade with the version that each region states for itself. A region that
+ * is cut off does not know that the others have switched, and they do not know that it has not.
+ */
+function withStatedVersions(upgrade: UnfinishedOperation, all: readonly Topology[]): UnfinishedOperation {
+  const version = Number(upgrade.subject.split(' ').at(-1));
+  const switched = namesOf(all.filter(({ protocolVersion = 0 }) => protocolVersion >= version));
+  const doneIn = [...new Set([...upgrade.doneIn, ...switched])].sort();
+  const pendingIn = [...new Set([...upgrade.pendingIn, ...namesOf(all)])]
+    .filter((region) => !doneIn.includes(region))
+    .sort();
+  if (upgrade.doneIn.length > 0 || doneIn.length === 0) return { ...upgrade, doneIn, pendingIn };
+  const connect = byHand('resolve', `let ${pendingIn.join(', ')} reach ${doneIn.join(' or ')}, and wait`);
+  const replace = upgrade.forward.filter(({ action }) => action === 'upgrade');
+  return { ...upgrade, doneIn, pendingIn, forward: [...replace, connect], back: [] };
 }
 
 /**

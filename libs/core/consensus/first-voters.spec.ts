@@ -4,7 +4,7 @@ import { chooseFirstVoters, type FirstVoters } from './first-voters.js';
 const three = { voters: ['ap', 'eu', 'us'], witnesses: [], isRecorded: false };
 const onlyUs = { voters: ['us'], witnesses: [], isRecorded: true };
 
-const choose = (others: Record<string, FirstVoters | undefined>) =>
+const choose = (others: Record<string, FirstVoters>) =>
   chooseFirstVoters(three, new Map(Object.entries({ eu: three, ...others })));
 
 it('takes the record of another region, although a majority has other settings', () => {
@@ -13,10 +13,6 @@ it('takes the record of another region, although a majority has other settings',
 
 it('records the settings of a majority', () => {
   expect(choose({ ap: three })).toEqual({ kind: 'record', voters: three });
-});
-
-it('counts a region of version 0.1 for the majority', () => {
-  expect(choose({ ap: undefined })).toEqual({ kind: 'record', voters: three });
 });
 
 it('waits for a majority', () => {

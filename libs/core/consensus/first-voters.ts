@@ -32,8 +32,8 @@ export interface FirstVoters extends Voters {
   readonly needsAll?: boolean;
 }
 
-/** The responses by region. A process of version 0.1 responds with `undefined`, and agrees with any list. */
-export type FirstVotersReports = ReadonlyMap<string, FirstVoters | undefined>;
+/** The responses by region. */
+export type FirstVotersReports = ReadonlyMap<string, FirstVoters>;
 
 export type FirstVotersChoice =
   | { readonly kind: 'record'; readonly voters: Voters }
@@ -58,7 +58,7 @@ export function chooseFirstVoters(
   const differing = regionsWithOtherVoters(settings, reports);
   if (differing.length > 0) return { kind: 'other-settings', regions: differing };
   const silent = settings.voters.filter((region) => !reports.has(region));
-  const needsAll = [...reports.values()].some((report) => report?.needsAll);
+  const needsAll = [...reports.values()].some((report) => report.needsAll);
   const needed = needsAll ? silent.filter((region) => !neverRun.includes(region)) : [];
   if (needed.length > 0) return { kind: 'needs-response', regions: needed };
   if (!isMajority(settings.voters, (region) => reports.has(region)))
@@ -67,13 +67,13 @@ export function chooseFirstVoters(
 }
 
 export function findRecord(reports: FirstVotersReports): Voters | undefined {
-  return [...reports.values()].find((report) => report?.isRecorded);
+  return [...reports.values()].find((report) => report.isRecorded);
 }
 
 /** Returns the regions sorted by name. */
 export function regionsWithOtherVoters(own: Voters, reports: FirstVotersReports): readonly string[] {
   return [...reports]
-    .filter(([, report]) => report && describeVoters(report) !== describeVoters(own))
+    .filter(([, report]) => describeVoters(report) !== describeVoters(own))
     .map(([region]) => region)
     .sort();
 }

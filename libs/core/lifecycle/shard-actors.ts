@@ -65,7 +65,7 @@ export interface ShardActors {
    * certain. What the actor wrote after that is lost.
    */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
-  /** A process of protocol version 1 drops it. It is then computed again after the switch. */
+  /** A database that protocol version 1 has written last has none. It is then computed again. */
   readonly sharing?: Sharing | undefined;
 }
 

@@ -28,7 +28,7 @@ export interface FirstVotersAgreementParts {
 }
 
 type Wait = Exclude<FirstVotersChoice, { readonly kind: 'record' }>;
-type Reports = Map<string, FirstVoters | undefined>;
+type Reports = Map<string, FirstVoters>;
 type Explanation = Pick<DeploymentProblem, 'problem' | 'remedy'>;
 
 /**
@@ -178,11 +178,11 @@ export class FirstVotersAgreement {
       this.records.size === peers.regions.length && regionsWithOtherVoters(own, this.records).length === 0;
     if (!areEqual)
       for (const [region, report] of await this.ask(state, 'read', () => false))
-        if (report?.isRecorded) this.records.set(region, report);
+        if (report.isRecorded) this.records.set(region, report);
     const differing = regionsWithOtherVoters(own, this.records);
     if (differing.length === 0) return this.report(undefined);
     const lists = [...new Map(this.records).set(identity.region, own)]
-      .flatMap(([region, record]) => (record ? `${region} has ${describeVoters(record)}` : []))
+      .map(([region, record]) => `${region} has ${describeVoters(record)}`)
       .sort();
     this.report({
       problem: `the regions have different voters, so strong writes can be lost: ${lists.join('; ')}`,
@@ -201,7 +201,7 @@ export class FirstVotersAgreement {
     await this.parts.peerRequests.sendToAll(
       { kind: 'status', shard, firstVoters: purpose },
       this.context.timing.consensusRequestMillisMax,
-      (region, { firstVoters }) => isEnough(reports.set(region, firstVoters)),
+      (region, { firstVoters }) => firstVoters !== undefined && isEnough(reports.set(region, firstVoters)),
     );
     return reports;
   }

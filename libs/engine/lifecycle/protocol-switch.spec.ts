@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { ownProtocol as current } from '../ports/own-protocol.js';
 import type { ProtocolRange } from '../ports/peers.js';
 
 const regions = ['us', 'eu', 'ap'];
 const wait = { maxWaitMillis: 5_000 };
-const old = { version: 1, oldest: 1 };
-const current = { version: 2, oldest: 1 };
+const old = { version: 2, oldest: 1 };
 
 let protocols: Map<string, ProtocolRange>;
 let world: MemoryWorld;
@@ -31,7 +31,7 @@ const likesIn = async (region: string) =>
   (await world.run(world.region(region).reader.read({ type: 'likes', id: '1' }, wait))).value?.count;
 const finish = (apply = true) =>
   world.run(world.region('us').protocolSwitch.finish({ apply, waitMillis: 20_000 }));
-const writingNewForms = () => regions.filter((region) => world.region(region).protocol.mayWrite(2));
+const writingNewForms = () => regions.filter((region) => world.region(region).protocol.mayWrite(3));
 const operationsIn = async (region: string) =>
   (await world.run(world.region(region).status.read())).operations;
 
@@ -82,14 +82,14 @@ describe('an upgrade', () => {
     protocols.set(`${region}#2`, old);
     await world.start(region, 2);
     await expect(finish()).rejects.toThrow(`an earlier version of Atoll still runs in ${region}`);
-    expect(world.databases.get('us')!.protocol.inUse).toBe(1);
+    expect(world.databases.get('us')!.protocol.inUse).toBe(2);
   });
 
   it('is not finished while a region does not respond', async () => {
     await install(current);
     world.links.isolate('ap', ['us', 'eu']);
     await expect(finish()).rejects.toThrow("region 'ap' does not respond");
-    expect(world.databases.get('us')!.protocol.inUse).toBe(1);
+    expect(world.databases.get('us')!.protocol.inUse).toBe(2);
   });
 
   it('is not finished while a region has stopped', async () => {
@@ -106,7 +106,7 @@ describe('an upgrade', () => {
     world.links.isolate('ap', ['us', 'eu']);
     expect(await world.run(finished)).toMatchObject({ doneIn: ['eu', 'us'], pendingIn: ['ap'] });
     expect(await finish()).toMatchObject({ pendingIn: ['ap'] });
-    expect(await operationsIn('ap')).toMatchObject([{ operation: 'upgrade', back: [] }]);
+    expect(await operationsIn('ap')).toMatchObject([{ operation: 'upgrade', pendingIn: ['ap'], back: [] }]);
     // As an old process that was paused during the check.
     protocols.set('ap#2', old);
     await world.start('ap', 2);
@@ -126,8 +126,31 @@ describe('an upgrade', () => {
     world.databases.get('ap')!.protocol = before;
     await install(old, ['ap']);
     expect(world.region('ap').status.report().links[0]?.incompatibleVersion).toContain(
-      'has protocol version 2 and needs at least 2',
+      'has protocol version 3 and needs at least 3',
     );
+  });
+
+  it('names the region that was rolled back after the switch, and no way back', async () => {
+    await install(current);
+    const before = world.databases.get('ap')!.protocol;
+    await finish();
+    await world.run(world.region('ap').stop());
+    world.databases.get('ap')!.protocol = before;
+    await install(old, ['ap']);
+    for (const region of regions)
+      expect((await operationsIn(region)).find(({ operation }) => operation === 'deploy')).toMatchObject({
+        pendingIn: ['ap'],
+        forward: [{ action: 'upgrade', region: 'ap' }],
+        back: [],
+      });
+  });
+
+  it('ends the upgrade before it, if the other regions have not finished that', async () => {
+    for (const region of ['eu', 'ap'])
+      world.databases.get(region)!.protocol = { inUse: 1, isSwitched: false };
+    await install(current, ['us']);
+    await world.clock.advance(10_000);
+    expect(regions.map((region) => world.databases.get(region)!.protocol.inUse)).toEqual([2, 2, 2]);
   });
 
   it('lets a backup from before the switch join, and switches it', async () => {
@@ -170,6 +193,14 @@ describe('an empty database', () => {
     await like('ap');
     await world.converged();
     expect([await likesIn('us'), writingNewForms()]).toEqual([3, []]);
+  });
+
+  it('takes the version of upgraded regions that have made only the switch before', async () => {
+    for (const region of ['us', 'eu']) world.databases.get(region)!.protocol = { inUse: 2, isSwitched: true };
+    await install(current, ['us', 'eu']);
+    await startEmpty();
+    await like('ap');
+    expect(writingNewForms()).toEqual([]);
   });
 
   it('takes the newest version while no region responds, and theirs when they do', async () => {

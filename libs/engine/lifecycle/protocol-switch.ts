@@ -6,11 +6,11 @@
  * The other databases `follow` when they next ask for its state, which `DatabaseGuard` does every few
  * seconds. So an interrupted command leaves nothing to repeat, and a restored backup needs no command.
  *
- *     created by the previous release ──► 1 ────── finish, or another region has switched ──► 2, switched
- *                                         ▲                                                   ▲
- *                                         │ another region has 1, and this                    │
- *                                         │ database is still new                             │
- *     created by this release ──────────► 2 ──────────────────────────────────────────────────┘
+ *     created by an earlier release ──► 2 ────── finish, or another region has switched ──► 3, switched
+ *                                       ▲                                                   ▲
+ *                                       │ another region has 2, and this                    │
+ *                                       │ database is still new                             │
+ *     created by this release ────────► 3 ──────────────────────────────────────────────────┘
  */
 import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';
@@ -92,9 +92,12 @@ export class ProtocolSwitch {
   async follow({ protocol: other = ofFirstVersion }: DatabaseResponse): Promise<void> {
     const { log, protocol } = this.context;
     const { oldest, version } = protocol.build;
-    if (other.inUse < oldest || other.inUse > version) return;
-    if (other.isSwitched) await this.switchTo(other.inUse);
-    else if (other.inUse < version) await log.protocol.lowerTo(other.inUse);
+    if (other.version < oldest || other.inUse > version) return;
+    const common = Math.max(other.inUse, oldest);
+    if (common < version) await log.protocol.lowerTo(common);
+    // The other region may not have finished the upgrade before this one. This build writes `oldest` at least,
+    // so that rollback is over. It records the switch, and the other region follows.
+    if (other.isSwitched || other.inUse < oldest) await this.switchTo(common);
   }
 
   /**
@@ -134,9 +137,11 @@ export class ProtocolSwitch {
     const isDone = (): boolean => progress.doneIn.length === allRegions.length;
     if (apply && !isDone()) {
       await this.switchTo(progress.version);
+      // From here on, no error of the database may hide that the switch was made.
+      const switched = { ...own, inUse: own.version, isSwitched: true };
       do {
         await sleep(clock, pollMillis);
-        progress = upgradeProgress(identity.region, await this.read(), await this.askAll());
+        progress = upgradeProgress(identity.region, switched, await this.askAll());
       } while (!isDone() && clock.monotonicMillis() < deadlineMillis);
       // Each process reads the version when it renews its leases.
       await sleep(clock, timing.renewMillis);
@@ -164,7 +169,9 @@ export class ProtocolSwitch {
   private async switchTo(version: number): Promise<void> {
     const { log, telemetry } = this.context;
     if (await log.protocol.switchTo(version))
-      telemetry.log('info', 'the upgrade is finished, and a rollback is no longer possible', { version });
+      telemetry.log('info', 'the database has switched, and no earlier protocol version can run on it', {
+        version,
+      });
   }
 
   private askAll(): Promise<DatabaseResponses> {

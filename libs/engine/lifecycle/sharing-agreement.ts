@@ -65,20 +65,15 @@ export class SharingAgreement {
    * @throws OperatingError, LogUnavailable
    */
   async report(state: ShardState, asked: readonly string[]): Promise<ResponseTo<'sharing'>> {
-    const sharing = this.takesPart(state) ? await this.propose(state) : undefined;
+    const sharing = mayServe(state.joinState) ? await this.propose(state) : undefined;
     const isSame = sharing?.regions.join() === asked.join();
     return { kind: 'shared', isSame, stored: storedVector(state) };
-  }
-
-  /** Before the switch, a shard creates units in the form of protocol version 1, and must confirm nothing. */
-  private takesPart(state: ShardState): boolean {
-    return this.context.protocol.mayWrite(2) && mayServe(state.joinState);
   }
 
   private startRounds(): void {
     const { ownedShards } = this.parts;
     for (const state of ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? [])) {
-      if (!this.takesPart(state) || this.agreeing.has(state)) continue;
+      if (!mayServe(state.joinState) || this.agreeing.has(state)) continue;
       if (sharingOf(this.proposal(state), this.settings)?.isAgreed) continue;
       this.agreeing.add(state);
       const round = this.agree(state).catch((error: unknown) => {

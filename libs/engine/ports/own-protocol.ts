@@ -4,18 +4,13 @@ import type { ProtocolRange } from './peers.js';
  * The version of everything that this build stores and sends, and the oldest one that it works with. "Frozen
  * formats" in CONTRIBUTING.md says when to raise them. `docs/operating/compatibility.md` has both numbers.
  */
-export const ownProtocol: ProtocolRange = { version: 2, oldest: 1 };
+export const ownProtocol: ProtocolRange = { version: 3, oldest: 2 };
 
 /**
  * The corrections that wait for the switch to `ownProtocol.version`, because an earlier version would misread
  * their events. The status lists them, each as a clause.
  */
-export const awaitedCorrections: readonly string[] = [
-  'concurrent saves of a text keep both edits',
-  'concurrent creations of a text, a bounded counter or a grow-only counter count once',
-  'an offline change of a browser loses against a newer value',
-  'deleted entities of types with expires free their space',
-];
+export const awaitedCorrections: readonly string[] = [];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {
   return one.version >= other.oldest && other.version >= one.oldest;

@@ -8,11 +8,10 @@ export type OperatorStep =
        * - `start`, `stop`: all processes of the region.
        * - `join`, `remove`: `atoll region join`, `atoll region remove`.
        * - `take-out`: deploy the other regions with settings that do not name it.
-       * - `deploy`: give it the same release as all other regions.
        * - `upgrade`: replace its processes that have the previous version of Atoll.
        * - `resolve`: apply the remedy of the wait that it reports among its problems.
        */
-      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'take-out' | 'deploy' | 'upgrade' | 'resolve';
+      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'take-out' | 'upgrade' | 'resolve';
       readonly region: string;
     }
   /** `atoll escrow revoke --region <successor> --from <region>`. */
@@ -37,13 +36,13 @@ export interface UnfinishedOperation {
     | 'deploy'
     | 'upgrade';
   /**
-   * A region. For `move-type` a type; for `deploy` a type, a field as `cart.note`, or `the protocol version`.
-   * For `upgrade` the new protocol version.
+   * A region. For `move-type` a type, for `deploy` the words `the protocol version`, and for `upgrade` the
+   * new protocol version.
    */
   readonly subject: string;
   /** Regions that are known to have done their part. */
   readonly doneIn: readonly string[];
-  /** Regions that have not done their part, or that do not respond. */
+  /** Regions that have not done their part. Except for `upgrade`, also those that do not respond. */
   readonly pendingIn: readonly string[];
   /** Shards of this region in which the operation has not ended. */
   readonly pendingShards: readonly number[];

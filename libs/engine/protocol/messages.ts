@@ -242,8 +242,7 @@ export const requestRows = {
     fields: { shard, firstVoters: optional(oneOf('read', 'propose')) },
     /**
      * `leaderSilenceMillis`: the time since the last heartbeat of `leader`. Absent unless that is an active
-     * leader with a majority. `firstVoters`: only on request, and not from version 0.1. With
-     * `propose`, the sender may record them.
+     * leader with a majority. `firstVoters`: only on request. With `propose`, the sender may record them.
      */
     response: {
       status: {

@@ -8,13 +8,20 @@ import type { RegionContext } from '../runtime/region-context.js';
  */
 const rejectionMillis = 3_000;
 
+interface Rejection {
+  readonly reason: string;
+  readonly atMillis: number;
+  /** The rejected region or this one, whichever has the lower version. */
+  readonly olderRegion: string;
+}
+
 /**
  * Regions are upgraded one at a time, so they can run different builds of Atoll. Each heartbeat has the range
  * of protocol versions that its sender supports. This class remembers the regions whose range is
  * incompatible, and the process treats them as unreachable (PROTOCOL §12).
  */
 export class ProtocolVersions {
-  private readonly rejections = new Map<string, { readonly reason: string; readonly atMillis: number }>();
+  private readonly rejections = new Map<string, Rejection>();
 
   constructor(private readonly context: RegionContext) {}
 
@@ -30,11 +37,17 @@ export class ProtocolVersions {
     }
     const reason = `${describeProtocol(identity.region, own)}, but ${describeProtocol(region, protocol)}`;
     if (!before) telemetry.log('error', 'a region runs an incompatible version of Atoll', { region, reason });
-    this.rejections.set(region, { reason, atMillis });
+    const olderRegion = protocol.version < own.version ? region : identity.region;
+    this.rejections.set(region, { reason, atMillis, olderRegion });
   }
 
   /** The reason why this process does not work with the region; `undefined` if it does. */
   rejectionOf(region: string): string | undefined {
     return this.rejections.get(region)?.reason;
+  }
+
+  /** Maps each rejected region to the one of the two regions that needs an upgrade. */
+  olderRegions(): ReadonlyMap<string, string> {
+    return new Map([...this.rejections].map(([region, { olderRegion }]) => [region, olderRegion]));
   }
 }

@@ -252,6 +252,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const operationsReader = new OperationsReader(context, {
     lifecycle: lifecycle.region,
     protocolSwitch: lifecycle.protocolSwitch,
+    protocolVersions,
     ownedShards,
     peerRequests,
     peerTracker,

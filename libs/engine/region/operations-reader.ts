@@ -13,6 +13,7 @@ import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { LinkStatus } from '../protocol/process-report.js';
+import type { ProtocolVersions } from '../protocol/protocol-versions.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -23,6 +24,7 @@ import { isRemovalComplete, unfinishedOperations, type OperationFacts } from './
 export interface OperationsReaderParts {
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
   readonly protocolSwitch: Pick<ProtocolSwitch, 'read'>;
+  readonly protocolVersions: Pick<ProtocolVersions, 'olderRegions'>;
   readonly ownedShards: OwnedShards;
   readonly peerRequests: Pick<PeerRequests, 'send'>;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'joiningActorOf'>;
@@ -93,6 +95,7 @@ export class OperationsReader {
       strong,
       types,
       escrowHolders,
+      olderRegions: this.parts.protocolVersions.olderRegions(),
       upgrade: ownProtocol && upgradeProgress(region, ownProtocol, responses),
     });
   }

@@ -61,6 +61,8 @@ export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined
 /** The status of the region, with its unfinished operations and its outbox. */
 export interface ServiceStatus extends RegionStatus {
   readonly operations: readonly UnfinishedOperation[];
+  /** The protocol version in which this process writes. */
+  readonly protocolVersion: number;
   /** The unsent records for public topics; `null` while the database does not respond. */
   readonly outbox: OutboxBacklog | null;
 }

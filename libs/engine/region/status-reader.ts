@@ -96,6 +96,7 @@ export class StatusReader {
     return {
       ...status,
       operations: operations.map((operation) => withReportedWait(operation, status)),
+      protocolVersion: this.context.protocol.range.oldest,
       outbox: outbox instanceof Error ? null : outbox,
       problems: [...status.problems, ...drain],
     };

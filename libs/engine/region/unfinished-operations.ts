@@ -44,6 +44,8 @@ export interface OperationFacts {
   readonly types: readonly TypeModes[];
   /** Removed regions that still have units of bounded counters. */
   readonly escrowHolders: readonly string[];
+  /** For each region with an incompatible version: that region or this one, whichever has the lower. */
+  readonly olderRegions: ReadonlyMap<string, string>;
   /** `undefined` if the database did not respond. */
   readonly upgrade: UpgradeProgress | undefined;
 }
@@ -328,16 +330,15 @@ function unfinishedTypeMove(
 }
 
 /**
- * Describes a deploy that has left releases that do not work together. No region knows which one is the later
- * one, so the way forward is also the way back. Other differences between releases do no harm (PROTOCOL §12).
+ * Describes a deploy that has left releases that do not work together. There is no way back, because the
+ * database of the later release no longer accepts the earlier one (PROTOCOL §12).
  */
-function unfinishedDeploys({ region, links, shards }: OperationFacts): readonly UnfinishedOperation[] {
-  const others = links.filter(
-    (link) => link.incompatibleVersion !== null && !isRemovalComplete(shards, link.region),
+function unfinishedDeploys({ olderRegions, shards }: OperationFacts): readonly UnfinishedOperation[] {
+  const older = [...olderRegions].flatMap(([other, region]) =>
+    isRemovalComplete(shards, other) ? [] : region,
   );
-  if (others.length === 0) return [];
-  const pendingIn = [region, ...others.map((link) => link.region)].sort();
-  const steps = pendingIn.map((one) => ({ action: 'deploy', region: one }) as const);
+  if (older.length === 0) return [];
+  const pendingIn = [...new Set(older)].sort();
   return [
     {
       operation: 'deploy',
@@ -346,8 +347,8 @@ function unfinishedDeploys({ region, links, shards }: OperationFacts): readonly 
       pendingIn,
       pendingShards: [],
       isHarmful: true,
-      forward: steps,
-      back: steps,
+      forward: pendingIn.map((region) => ({ action: 'upgrade', region })),
+      back: [],
     },
   ];
 }
@@ -355,14 +356,14 @@ function unfinishedDeploys({ region, links, shards }: OperationFacts): readonly 
 /** Describes an upgrade of Atoll whose switch is missing. A rollback is possible until one region has it. */
 function unfinishedUpgrades(facts: OperationFacts): readonly UnfinishedOperation[] {
   if (!facts.upgrade || facts.upgrade.pendingIn.length === 0) return [];
-  const { version, doneIn, olderIn } = facts.upgrade;
+  const { version, doneIn, pendingIn, olderIn } = facts.upgrade;
   const regions = allRegions(facts);
   return [
     {
       operation: 'upgrade',
       subject: `protocol version ${version}`,
       doneIn,
-      pendingIn: regions.filter((one) => !doneIn.includes(one)),
+      pendingIn,
       pendingShards: [],
       isHarmful: false,
       forward: [

@@ -7,7 +7,6 @@ import { like, likesIn, snapshotOf } from '@atoll/test/simulation/harness/world-
 import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
 import type { Command } from '../ports/commands.js';
 import type { EventLog } from '../ports/event-log.js';
-import { ownProtocol } from '../ports/own-protocol.js';
 
 const fields = { count: counter(), title: lastWriterWins() };
 const typesWith = (options: object) =>
@@ -106,20 +105,14 @@ describe('a deleted entity', () => {
     expect(database('us').shard(0).lastSeq, 'a record that closes nothing').toBe(lastSeq);
   });
 
-  it('stays until the switch to protocol 2, and is purged after it', async () => {
-    const protocols = new Map(regions.map((region) => [region, { version: 1, oldest: 1 }]));
-    const { world, bury, database, hasRow } = await start({ protocols });
+  it('is purged if its type gets expires later', async () => {
+    const releases = new Map<string, typeof expiring>();
+    const { world, bury, database, hasRow } = await start({ releases });
     await bury();
-    for (const region of regions) {
-      protocols.set(region, ownProtocol);
-      await world.restart(region);
-    }
     await world.clock.advance(purgeMillis);
     expect(database('us').shard(0).floors.size).toBe(0);
-    for (const region of regions) {
-      database(region).protocol = { inUse: 2, isSwitched: true };
-      await world.restart(region);
-    }
+    releases.set('us', expiring);
+    await world.restart('us');
     await world.clock.advance(purgeMillis);
     expect(regions.filter((region) => hasRow(region))).toEqual([]);
   });

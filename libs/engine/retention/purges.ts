@@ -67,10 +67,9 @@ export class Purges {
   }
 
   private async run(): Promise<void> {
-    const { userTypes, protocol, clock, timing } = this.context;
+    const { userTypes, clock, timing } = this.context;
     const { ownedShards, peerTracker } = this.parts;
-    // Version 1 would skip a record, and write on a tombstone that the others have purged.
-    const expiring = protocol.mayWrite(2) ? [...userTypes.values()].filter(({ expires }) => expires) : [];
+    const expiring = [...userTypes.values()].filter(({ expires }) => expires);
     const due: DueClosing[] = [];
     for (const shard of ownedShards.numbers()) {
       const state = ownedShards.stateOf(shard);

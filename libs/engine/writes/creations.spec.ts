@@ -193,38 +193,20 @@ it('records a conflict if regions that have never met create one counter', async
   expect(value?.seats).toMatchObject({ value: 40 });
 });
 
-describe('across the switch to protocol version 2', () => {
-  let mutationId: string;
-
-  /** Only eu has switched when the links are cut. */
-  beforeEach(async () => {
-    world = await MemoryWorld.started({ regions, types, shards: 1, hasGuards: true, notStarted: regions });
-    for (const region of regions) {
-      const database = world.emptyDatabase(region);
-      database.protocol = { inUse: 1, isSwitched: false };
-      world.databases.set(region, database);
-      await world.start(region);
-    }
-    await world.clock.advance(15_000);
-    cutAll();
-    await world.run(world.region('eu').log.protocol.switchTo(2));
-    await world.clock.advance(2_000);
-    mutationId = world.newMutationId('us');
-  });
-
-  it('counts a retried creation of units once', async () => {
-    await create('us', add(40), { mutationId });
-    await expect(create('eu', add(40), { mutationId })).rejects.toMatchObject({ code: 'not_yet_stable' });
-    await heal();
-    expect(await create('eu', add(40), { mutationId })).toMatchObject({ replayed: true });
-    expect(await countAccepted('eu')).toBe(40);
-  });
-
-  it('counts a retried whole value once', async () => {
-    for (const region of ['us', 'eu']) await create(region, set(100), { mutationId });
-    await heal();
-    expect(await valueOf('views')).toBe(100);
-  });
+it('counts a whole value once if its first attempt has the form of protocol version 1', async () => {
+  const protocols = new Map([['us', { version: 2, oldest: 1 }]]);
+  world = await MemoryWorld.started({ regions, types, shards: 1, protocols, notStarted: ['us'] });
+  const database = world.emptyDatabase('us');
+  database.protocol = { inUse: 1, isSwitched: false };
+  world.databases.set('us', database);
+  await world.start('us');
+  await world.clock.advance(15_000);
+  cutAll();
+  const mutationId = world.newMutationId('us');
+  for (const region of ['us', 'eu']) await create(region, set(100), { mutationId });
+  expect(world.region('us').protocol.mayWrite(2)).toBe(false);
+  await heal();
+  expect(await valueOf('views')).toBe(100);
 });
 
 describe('a grow-only counter', () => {

@@ -299,20 +299,3 @@ describe('a change whose key has expired', () => {
     expect(await send(expiringIn(-hour))).toEqual(undecided);
   });
 });
-
-it('ignores the age before the switch to protocol version 2', async () => {
-  const databases = [servers.databaseOf('us'), servers.databaseOf('eu')];
-  for (const database of databases) database.protocol = { inUse: 1, isSwitched: false };
-  await pass(10_000);
-  for (const [type, version, conflict] of [
-    ['job', {}, ['Today', 'Monday']],
-    ['job', undefined, []],
-    ['order', {}, []],
-  ] as const) {
-    const { send, values, sides } = start(type);
-    await send(update(title('Today')));
-    await send(made(monday, version, title('Monday')));
-    expect(await values()).toEqual(both({ title: 'Monday' }));
-    expect(await sides()).toEqual(conflict);
-  }
-});

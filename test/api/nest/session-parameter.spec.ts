@@ -162,14 +162,6 @@ describe('a provider without the session of its request', () => {
   const injected = () => app.get<InjectedClient<LiveSchema>>(ATOLL_CLIENT);
   const showsNewForms = /@AtollSession\(\) session.*detached: true/;
 
-  it('cannot call current(), and is told what to write', async () => {
-    // @ts-expect-error The method is removed.
-    const current = () => sessions.current();
-    const showsAll = /@AtollSession\(\) session.*resolve\(request\).*run\(options, \(session\) =>/;
-    expect(current).toThrow(showsAll);
-    await expect(sessions.run({ user: 'job' }, current)).rejects.toThrow(showsAll);
-  });
-
   it('cannot start a session that would count a retry twice', () => {
     for (const client of [injected(), app.get(AtollDeployments).client(undefined)]) {
       // @ts-expect-error It needs options.

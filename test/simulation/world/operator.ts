@@ -293,7 +293,6 @@ export class Operator {
         return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
           process.membershipAdmin.change(step.change, options),
         ));
-      case 'deploy':
       case 'upgrade':
         return this.world.upgrade.replaceOld(step.region);
       case 'finish-upgrade':

@@ -9,7 +9,10 @@ export interface StoredProtocol {
   readonly isSwitched: boolean;
 }
 
-/** A new database has the newest version of the build that creates it. A migration keeps the version. */
+/**
+ * A new database has the newest version of the build that creates it. A migration raises the version only to
+ * the oldest one that its build writes.
+ */
 export interface ProtocolStore {
   read(): Promise<StoredProtocol>;
   /** Whether a process below this protocol version has renewed its leases within `ageMillisMax`. */
