@@ -150,13 +150,6 @@ export default defineConfig({
         timeoutMillis: seconds(isFullSize ? 7_200 : 1_800),
         workers: unitWorkers,
       }),
-      // `npm test` starts only Postgres for these files.
-      project('adapters:postgres', {
-        include: ['libs/adapters/postgres/**/*.it.spec.ts'],
-        timeoutMillis: seconds(120),
-        workers: 4,
-        globalSetup: './test/integration/global-setup.ts',
-      }),
       // Each file uses servers or databases of its own, and mostly waits for them.
       project('adapters', {
         include: ['{libs,apps,test/compatibility}/**/*.it.{gate,long}.spec.ts'],

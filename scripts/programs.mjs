@@ -31,8 +31,8 @@ const isExternal = (server) =>
   Object.keys(process.env).some((name) => name.startsWith(`ATOLL_DEV_${server}_`));
 
 /** Why the servers cannot run, or undefined. If a region has its own server, the stack checks the others. */
-async function whyNoServers({ kafka } = { kafka: true }) {
-  const servers = { postgres: !isExternal('POSTGRES'), kafka: kafka && !isExternal('KAFKA') };
+async function whyNoServers() {
+  const servers = { postgres: !isExternal('POSTGRES'), kafka: !isExternal('KAFKA') };
   return (await findStackPrograms(servers, sayOnStandardError)).problem;
 }
 
@@ -60,15 +60,13 @@ const succeeds = (program, ...args) => spawnSync(program, args, { cwd: root, std
  */
 export async function findUnmetNeeds() {
   const servers = await whyNoServers();
-  const hasPostgres = servers === undefined || (await whyNoServers({ kafka: false })) === undefined;
   const hasJava = (await findPrograms(['java'])).missing.length === 0;
   const unix = process.platform === 'win32' ? 'These tests need Unix: run them in WSL.' : undefined;
   const hasShell = succeeds('bash', '-c', 'type sh cat mkdir mktemp sleep touch tr');
   const hasGit = succeeds('git', '-c', 'safe.directory=*', 'ls-files', '--error-unmatch', 'package.json');
   return {
     servers,
-    // The command that installs the servers also installs Postgres and Java.
-    postgres: hasPostgres ? undefined : servers,
+    // The command that installs the servers also installs Java.
     java: unix ?? (hasJava ? undefined : (servers ?? 'Install Java.')),
     unix,
     shell: unix ?? (hasShell ? undefined : 'Install bash and coreutils.'),

@@ -251,7 +251,7 @@ export const mutants = [
     find: 'return isConfirmedByMajority(epoch, promises, voters) ? epoch : undefined;',
     replace:
       'return promises.size > 0 || isConfirmedByMajority(epoch, promises, voters) ? epoch : undefined;',
-    spec: 'libs/engine/consensus/strong.spec.ts',
+    spec: 'libs/engine/consensus/strong.gate.spec.ts',
     test: 'a leader answers no read directly after a network partition',
   },
   {
@@ -260,7 +260,7 @@ export const mutants = [
     file: 'libs/engine/consensus/strong-commands.ts',
     find: "return status === 'decided' || (status === 'undecided' && command.isAnsweredEarly === true);",
     replace: "return status === 'decided' || status === 'undecided';",
-    spec: 'libs/engine/consensus/strong.spec.ts',
+    spec: 'libs/engine/consensus/strong.gate.spec.ts',
     test: 'discards what only the old leader has stored, lists it, and executes a retry again',
   },
   {
@@ -278,7 +278,7 @@ export const mutants = [
     file: 'libs/client/session/transactions/commit-runs.ts',
     find: "[() => send([], { reads, result: '' })]",
     replace: "[() => send([], { reads: [], result: '' })]",
-    spec: 'libs/client/cut-link.spec.ts',
+    spec: 'libs/client/cut-link.gate.spec.ts',
     test: 'hides the rejection of a write that a stale read has caused',
   },
   {
@@ -305,7 +305,7 @@ export const mutants = [
     file: 'libs/engine/batch/shard-batch.ts',
     find: "if (event.epoch !== undefined && this.purpose === 'commit') this.strong.addUndecided(event);",
     replace: "if (event.epoch === '') this.strong.addUndecided(event);",
-    spec: 'libs/engine/consensus/strong.spec.ts',
+    spec: 'libs/engine/consensus/strong.gate.spec.ts',
     test: 'discards what only the old leader has stored, lists it, and executes a retry again',
   },
   {
@@ -323,7 +323,7 @@ export const mutants = [
     file: 'libs/core/crdt/escrow/counter-decide.ts',
     find: 'if (by <= available) return',
     replace: 'if (by <= available + 1) return',
-    spec: 'libs/engine/escrow/escrow-scheduler.spec.ts',
+    spec: 'libs/engine/escrow/escrow-scheduler.gate.spec.ts',
     test: 'has all its units under each leader',
   },
   {
@@ -341,7 +341,7 @@ export const mutants = [
     file: 'libs/engine/batch/batch-mutations.ts',
     find: 'this.addRow(recordOfNumber(event.writeNumber, row));',
     replace: 'recordOfNumber(event.writeNumber, row);',
-    spec: 'libs/engine/executor/write-numbers.spec.ts',
+    spec: 'libs/engine/executor/write-numbers.gate.spec.ts',
     test: 'rejects another write in each region',
   },
   {
@@ -350,7 +350,7 @@ export const mutants = [
     file: 'libs/engine/batch/batch-strong-log.ts',
     find: 'this.discardedMutations.push(recordOfNumber(event.writeNumber, record));',
     replace: 'recordOfNumber(event.writeNumber, record);',
-    spec: 'libs/engine/executor/write-numbers.spec.ts',
+    spec: 'libs/engine/executor/write-numbers.gate.spec.ts',
     test: 'frees its number when a new leader discards it',
   },
   {
@@ -386,7 +386,7 @@ export const mutants = [
     file: 'libs/core/crdt/escrow/bounded-counter.ts',
     find: ' || isBookkeeping(change)',
     replace: '',
-    spec: 'libs/engine/escrow/escrow-scheduler.spec.ts',
+    spec: 'libs/engine/escrow/escrow-scheduler.gate.spec.ts',
     test: 'neither revives a deleted entity',
   },
   {
@@ -395,7 +395,7 @@ export const mutants = [
     file: 'libs/engine/shard/shard-state.ts',
     find: 'isRemoved(holder) &&',
     replace: '(isRemoved(holder) || true) &&',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'not after the region has returned',
   },
   {
@@ -404,7 +404,7 @@ export const mutants = [
     file: 'libs/engine/shard/shard-state.ts',
     find: 'firstRemainingRegion(actors, origins) === identity.region',
     replace: 'firstRemainingRegion(actors, origins) !== `${identity.region}?`',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'in the first remaining region by name, and the other regions say so',
   },
   {
@@ -413,7 +413,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/replacement-records.ts',
     find: 'await workQueue.betweenBatches(shard, async () => {',
     replace: 'await Promise.resolve(workQueue).then(async () => {',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'if the region returns while the revocation commits',
   },
   {
@@ -422,7 +422,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/joining.ts',
     find: 'state.joinState.excused.some(',
     replace: 'state.joinState.excused.slice(0, 0).some(',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'if the region returns while the revoking region is half removed',
   },
   {
@@ -532,7 +532,7 @@ export const mutants = [
     file: 'libs/engine/writes/command-router.ts',
     find: '(mayBeStored || hasOwnerMoved)) throw unansweredError();',
     replace: '(mayBeStored || hasOwnerMoved)) throw error;',
-    spec: 'libs/client/cut-link.spec.ts',
+    spec: 'libs/client/cut-link.gate.spec.ts',
     test: 'before the cut was noticed is not reported as rejected',
   },
   {
@@ -541,7 +541,7 @@ export const mutants = [
     file: 'libs/engine/consensus/leader-contact.ts',
     find: '(status.leaderSilenceMillis ?? Infinity) < this.heartbeatMillisMax',
     replace: 'status.leaderSilenceMillis !== undefined',
-    spec: 'libs/client/cut-link.spec.ts',
+    spec: 'libs/client/cut-link.gate.spec.ts',
     test: 'no call fails in a region that had lost the leader before',
   },
   {
@@ -550,7 +550,7 @@ export const mutants = [
     file: 'libs/engine/batch/event-applier.ts',
     find: 'if (!event.group) return this.unapplied.addPending(event, cause);',
     replace: 'if (cause) return this.unapplied.addPending(event, cause);',
-    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    spec: 'libs/engine/consensus/lagging-groups.gate.spec.ts',
     test: 'is applied when the last of its entities is ready',
   },
   {
@@ -559,7 +559,7 @@ export const mutants = [
     file: 'libs/engine/batch/event-applier.ts',
     find: '      this.keepPending(event, result.cause);',
     replace: 'this.unapplied.addPending(event, result.cause);',
-    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    spec: 'libs/engine/consensus/lagging-groups.gate.spec.ts',
     test: 'is applied also if the first entity waits for a shard of a peer process',
   },
   {
@@ -568,7 +568,7 @@ export const mutants = [
     file: 'libs/engine/batch/event-applier.ts',
     find: 'if (!row || this.unapplied.needsRewrite(row, newCause)) this',
     replace: 'this',
-    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    spec: 'libs/engine/consensus/lagging-groups.gate.spec.ts',
     test: 'causes no commits while an event of a removed region waits',
   },
   {
@@ -595,7 +595,7 @@ export const mutants = [
     file: 'libs/engine/batch/create-events.ts',
     find: "checkReady(batch, part, type, 'eventual') ?? ",
     replace: '',
-    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    spec: 'libs/engine/consensus/lagging-groups.gate.spec.ts',
     test: 'lets a client retry an atomic change',
   },
   {
@@ -640,7 +640,7 @@ export const mutants = [
     file: 'libs/client/session/stock/attempt-work.ts',
     find: 'if (answer === true) return',
     replace: 'if (answer !== null) return',
-    spec: 'libs/client/session/stock/attempt-work.spec.ts',
+    spec: 'libs/client/session/stock/attempt-work.gate.spec.ts',
     test: 'in a double click',
   },
   {
@@ -703,7 +703,7 @@ export const mutants = [
     file: 'libs/engine/replication/publisher.ts',
     find: 'others.length > 0 && !others.some(isFailing)',
     replace: 'others.length > 0',
-    spec: 'libs/engine/replication/publisher.spec.ts',
+    spec: 'libs/engine/replication/publisher.gate.spec.ts',
     test: 'gets every round while another cluster fails',
   },
   {
@@ -730,7 +730,7 @@ export const mutants = [
     file: 'libs/engine/replication/publisher.ts',
     find: 'const drainMillisMax = 1000;',
     replace: 'const drainMillisMax = 0;',
-    spec: 'libs/engine/replication/publisher.spec.ts',
+    spec: 'libs/engine/replication/publisher.gate.spec.ts',
     test: 'gets all events before a stop',
   },
   {
@@ -903,7 +903,7 @@ export const mutants = [
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
     find: 'if (failedMillisAgo < timing.gapFetchDelayMillisMax) return undefined;',
     replace: '',
-    spec: 'libs/engine/anti-entropy/catch-up.spec.ts',
+    spec: 'libs/engine/anti-entropy/catch-up.gate.spec.ts',
     test: 'whose fetches fail',
   },
   {
@@ -912,7 +912,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/kafka-backlog.ts',
     find: 'waits.hasAdvancedWithin(passedMillis)',
     replace: 'false',
-    spec: 'libs/engine/lifecycle/waits.spec.ts',
+    spec: 'libs/engine/lifecycle/waits.gate.spec.ts',
     test: 'gives up nothing behind a gap',
   },
   {
@@ -1155,7 +1155,7 @@ export const mutants = [
     file: 'libs/core/conflicts/lost-writes.ts',
     find: 'isHiddenAt(event, attempt)',
     replace: 'false',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'if a second delete had seen only the attempt',
   },
   {
@@ -1525,7 +1525,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/lost-streams/lost-streams.ts',
     find: 'if (open.size > 0) return false;',
     replace: 'if (open.size < 0) return false;',
-    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.gate.spec.ts',
     test: 'does not give up the events of an unknown database',
   },
   {
@@ -1570,7 +1570,7 @@ export const mutants = [
     file: 'libs/core/lifecycle/join-state.ts',
     find: "return stage === 'voting' || stage === 'joined';",
     replace: 'return stage.length > 0;',
-    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.gate.spec.ts',
     test: 'does not vote before it has what it had confirmed',
   },
   {
@@ -1579,7 +1579,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/kafka-backlog.ts',
     find: 'if (reading.unread.size === 0) return streams;',
     replace: 'if (reading.unread.size < 9) return streams;',
-    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.gate.spec.ts',
     test: 'what had reached Kafka is not lost',
   },
   {
@@ -1588,7 +1588,7 @@ export const mutants = [
     file: 'libs/engine/replication/received-stream.ts',
     find: 'this.noteDeferred(seq, outcome);',
     replace: '',
-    spec: 'libs/engine/lifecycle/kafka-backlog.spec.ts',
+    spec: 'libs/engine/lifecycle/kafka-backlog.gate.spec.ts',
     test: 'keeps the events that a full reorder buffer has dropped',
   },
   {
@@ -1597,7 +1597,7 @@ export const mutants = [
     file: 'libs/engine/replication/receiver.ts',
     find: "?.noteDeferred(event.dot.seq, 'dropped');",
     replace: ';',
-    spec: 'libs/engine/lifecycle/kafka-backlog.spec.ts',
+    spec: 'libs/engine/lifecycle/kafka-backlog.gate.spec.ts',
     test: 'that a paused stream has dropped',
   },
   {
@@ -1606,7 +1606,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/kafka-backlog.ts',
     find: '?? 0) + passedMillis',
     replace: '?? 0) + 0 * passedMillis',
-    spec: 'libs/engine/lifecycle/waits.spec.ts',
+    spec: 'libs/engine/lifecycle/waits.gate.spec.ts',
     test: 'names a paused stream',
   },
   {
@@ -1624,7 +1624,7 @@ export const mutants = [
     file: 'libs/engine/region/unfinished-operations.ts',
     find: 'removers.size === 0 || isReturning',
     replace: 'true',
-    spec: 'libs/engine/region/unfinished-operations.spec.ts',
+    spec: 'libs/engine/region/unfinished-operations.gate.spec.ts',
     test: 'shows in the status of every region',
   },
   {
@@ -1633,7 +1633,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/removals.ts',
     find: ' || (await this.hasRemovedRegionReturned(open))',
     replace: '',
-    spec: 'libs/engine/region/unfinished-operations.spec.ts',
+    spec: 'libs/engine/region/unfinished-operations.gate.spec.ts',
     test: 'is not completed by the removal of the last other one',
   },
   {
@@ -1642,7 +1642,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/removals.ts',
     find: '!skipped.every(',
     replace: '![].every(',
-    spec: 'libs/engine/region/unfinished-operations.spec.ts',
+    spec: 'libs/engine/region/unfinished-operations.gate.spec.ts',
     test: 'does not skip a region',
   },
   {
@@ -1660,7 +1660,7 @@ export const mutants = [
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
     find: 'isEndUnknown && source === regionOf(actor)',
     replace: 'isEndUnknown && false',
-    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.gate.spec.ts',
     test: 'fetch nothing more from its earlier database',
   },
   {
@@ -1696,7 +1696,7 @@ export const mutants = [
     file: 'libs/core/retention/replay.ts',
     find: 'if (this.awaited.size === 0) this.snapshot',
     replace: 'this.snapshot',
-    spec: 'libs/engine/retention/retried-commands.spec.ts',
+    spec: 'libs/engine/retention/retried-commands.gate.spec.ts',
     test: 'compacts the attempts of a command together',
   },
   {
@@ -1786,7 +1786,7 @@ export const mutants = [
     file: 'libs/core/retention/base-snapshot.ts',
     find: '[...open, ...met,',
     replace: '[...met,',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'keeps the sides of an open conflict',
   },
   {
@@ -1795,7 +1795,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: 'openSides.has(dotKey(dot))',
     replace: 'false',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'reports a kept side that is missing',
   },
   {
@@ -1813,7 +1813,7 @@ export const mutants = [
     file: 'libs/core/retention/base-snapshot.ts',
     find: '[...open, ...met,',
     replace: '[...open,',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'keeps the sides of a past conflict',
   },
   {
@@ -1822,7 +1822,7 @@ export const mutants = [
     file: 'libs/core/retention/base-snapshot.ts',
     find: 'attemptsOf(dot, present.attempts)',
     replace: '[dot]',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'keeps the sides of an open conflict',
   },
   {
@@ -1831,7 +1831,7 @@ export const mutants = [
     file: 'libs/engine/reads/entity-conflicts.ts',
     find: 'const compacted = found.baseSnapshot.state.seen',
     replace: 'const compacted = new Map()',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'neither lists nor follows',
   },
   {
@@ -1840,7 +1840,7 @@ export const mutants = [
     file: 'libs/core/entity/erasure.ts',
     find: 'erasures !== undefined && !covers(context, erasures)',
     replace: 'erasures !== undefined && !covers(context, erasures) && context.size === 0',
-    spec: 'libs/engine/reads/erasure.spec.ts',
+    spec: 'libs/engine/reads/erasure.gate.spec.ts',
     test: 'wins over a concurrent change',
   },
   {
@@ -1849,7 +1849,7 @@ export const mutants = [
     file: 'libs/engine/reads/event-history.ts',
     find: 'event: withoutValues(state, event),',
     replace: 'event,',
-    spec: 'libs/engine/reads/erasure.spec.ts',
+    spec: 'libs/engine/reads/erasure.gate.spec.ts',
     test: 'wins over a concurrent change',
   },
   {
@@ -1858,7 +1858,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: '!covers(goal.upTo, present.erased.events)',
     replace: '!covers(goal.upTo, emptyVector)',
-    spec: 'libs/engine/reads/erasure.spec.ts',
+    spec: 'libs/engine/reads/erasure.gate.spec.ts',
     test: 'has no replay that ends before it',
   },
   {
@@ -1867,7 +1867,7 @@ export const mutants = [
     file: 'libs/engine/batch/create-events.ts',
     find: 'observed.size > 0 && isErased(',
     replace: 'observed.size < 0 && isErased(',
-    spec: 'libs/engine/reads/erasure.spec.ts',
+    spec: 'libs/engine/reads/erasure.gate.spec.ts',
     test: 'rejects a write whose client had read the erased version',
   },
   {
@@ -1876,7 +1876,7 @@ export const mutants = [
     file: 'libs/core/entity/readiness.ts',
     find: 'const hasEffect = !isErased(event, input.erasures);',
     replace: 'const hasEffect = true;',
-    spec: 'libs/engine/reads/erasure.spec.ts',
+    spec: 'libs/engine/reads/erasure.gate.spec.ts',
     test: 'ends that of an unknown policy',
   },
   {
@@ -1921,7 +1921,7 @@ export const mutants = [
     file: 'libs/core/retention/base-snapshot.ts',
     find: ' && !includes(erased, dot)',
     replace: '',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'keeps no erased event',
   },
   {
@@ -1930,7 +1930,7 @@ export const mutants = [
     file: 'libs/engine/reads/event-history.ts',
     find: 'met: _met,',
     replace: '',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'of an erased event is neither',
   },
   // Against the rules of the purge.
@@ -2192,7 +2192,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: 'this.checkRows(decoded, rows.logged)',
     replace: 'this.checkRows([], rows.logged)',
-    spec: 'libs/engine/entity-log/faults.spec.ts',
+    spec: 'libs/engine/entity-log/faults.gate.spec.ts',
     test: 'compaction waits for the repair of a row',
   },
   {
@@ -2318,7 +2318,7 @@ export const mutants = [
     file: 'libs/engine/verification/check-chain.ts',
     find: ' && matchesMetColumn(row, event)',
     replace: '',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'has lost its flag',
   },
   {
@@ -2409,7 +2409,7 @@ export const mutants = [
     find: 'includes(present.seen, dot)',
     replace:
       'includes(present.seen, dot) && (present.attempts.get(`${dot.actor}:${dot.seq}`)?.[0] ?? dot).actor === dot.actor',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'stays when the attempt that names it',
   },
   {
@@ -2418,7 +2418,7 @@ export const mutants = [
     file: 'libs/engine/ports/entity-row.ts',
     find: 'if (!counts) return row;',
     replace: 'return row;',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'is one per place',
   },
   {
@@ -2427,7 +2427,7 @@ export const mutants = [
     file: 'libs/engine/ports/entity-row.ts',
     find: 'needsDecision && { needsDecision }',
     replace: '{}',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'has a summary',
   },
   {
@@ -2436,7 +2436,7 @@ export const mutants = [
     file: 'libs/engine/reads/entity-conflicts.ts',
     find: 'withoutErased(read.events, erased?.by)',
     replace: 'read.events',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'shows no erased event',
   },
   {
@@ -2446,7 +2446,7 @@ export const mutants = [
     find: 'withoutErased(read.events, erased?.by)',
     replace:
       '(await this.entityLog.streamFrom(this.logged, dots[0], { limit: 9, bytesMax: 9_999 })).events.map((one) => one.event)',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'shows no event of another entity',
   },
   {
@@ -2455,7 +2455,7 @@ export const mutants = [
     file: 'libs/engine/reads/conflict-lists.ts',
     find: 'fault && query.id !== undefined',
     replace: 'fault',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'skips and names an entity',
   },
   {
@@ -2473,7 +2473,7 @@ export const mutants = [
     file: 'libs/engine/reads/find-lost-writes.ts',
     find: 'lost.canDefeat(event, places)',
     replace: 'false',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'marks an add that lost',
   },
   {
@@ -2482,7 +2482,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/stored-rows.ts',
     find: 'hashing.sha256Hex(row.bytes) !== row.hash',
     replace: "row.hash === ''",
-    spec: 'libs/engine/entity-log/faults.spec.ts',
+    spec: 'libs/engine/entity-log/faults.gate.spec.ts',
     test: 'a read before an event uses no event that is altered',
   },
   {
@@ -2491,7 +2491,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: 'before.seq > reached',
     replace: 'before.seq < 0',
-    spec: 'libs/engine/entity-log/faults.spec.ts',
+    spec: 'libs/engine/entity-log/faults.gate.spec.ts',
     test: 'a read before an event uses no event that is missing',
   },
   {
@@ -2500,7 +2500,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: 'reached < last.seq &&',
     replace: 'reached < 0 &&',
-    spec: 'libs/engine/entity-log/faults.spec.ts',
+    spec: 'libs/engine/entity-log/faults.gate.spec.ts',
     test: 'an open conflict uses no event that is missing',
   },
   {
@@ -2509,7 +2509,7 @@ export const mutants = [
     file: 'libs/engine/entity-log/entity-log.ts',
     find: 'isApplied && event.isUnreadable',
     replace: 'false',
-    spec: 'libs/engine/entity-log/faults.spec.ts',
+    spec: 'libs/engine/entity-log/faults.gate.spec.ts',
     test: 'the history uses no event that is unreadable',
   },
   {
@@ -2590,7 +2590,7 @@ export const mutants = [
     file: 'libs/core/sessions/level.ts',
     find: "kind !== 'eventual' && kind !== 'session'",
     replace: "kind === 'causal'",
-    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    spec: 'libs/engine/consensus/lagging-groups.gate.spec.ts',
     test: 'after a quorum read',
   },
   {
@@ -2662,7 +2662,7 @@ export const mutants = [
     file: 'libs/engine/reads/entity-conflicts.ts',
     find: 'conflict.sides.length < sidesOf(entry).length',
     replace: 'false',
-    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    spec: 'libs/engine/reads/conflict-lists.gate.spec.ts',
     test: 'while it is listed',
   },
   {
@@ -2671,7 +2671,7 @@ export const mutants = [
     file: 'libs/engine/replication/publisher.ts',
     find: 'this.skipEventsIfRemoved(cluster);',
     replace: '',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'keeps the bounds when it returns',
   },
   {
@@ -2680,7 +2680,7 @@ export const mutants = [
     file: 'libs/engine/protocol/peer-access.ts',
     find: 'withholdsEvents(owner.actors, region)',
     replace: 'false',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'keeps the bounds when it returns',
   },
   {
@@ -2689,7 +2689,7 @@ export const mutants = [
     file: 'libs/core/lifecycle/join-state.ts',
     find: '!isEnded(actor)',
     replace: 'true',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'delays the join of a region with an older backup',
   },
   {
@@ -2698,7 +2698,7 @@ export const mutants = [
     file: 'libs/core/lifecycle/shard-report.ts',
     find: '!lastSeqs.has(actor) && ',
     replace: '',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'has the removal in its backup',
   },
   {
@@ -2707,7 +2707,7 @@ export const mutants = [
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
     find: '=> this.mayFetch(shard)',
     replace: '=> true',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'returns during the first requests',
   },
   {
@@ -2716,7 +2716,7 @@ export const mutants = [
     file: 'libs/core/lifecycle/removals.ts',
     find: '!replaced.includes(actor)',
     replace: 'false',
-    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.gate.spec.ts',
     test: 'returns during the first requests',
   },
   {
@@ -2898,7 +2898,7 @@ export const mutants = [
     file: 'libs/client/http/wait-time.ts',
     find: 'elapsedMillis > tickMillisMax',
     replace: 'false',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'takes a call after a stall',
   },
   {
@@ -2907,7 +2907,7 @@ export const mutants = [
     file: 'libs/client/http/wait-time.ts',
     find: 'lane.waitsSince(stallBeganMillis)',
     replace: 'false',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'behind a burst that a slow region has not taken',
   },
   {
@@ -2916,7 +2916,7 @@ export const mutants = [
     file: 'libs/client/http/wait-time.ts',
     find: '!lane.fallsBehind()',
     replace: 'true',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'more than it can send',
   },
   {
@@ -2925,7 +2925,7 @@ export const mutants = [
     file: 'libs/client/http/call-queue.ts',
     find: 'call.waitsForRegions ? waiting : local',
     replace: 'local',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'sends local calls past those',
   },
   {
@@ -2934,7 +2934,7 @@ export const mutants = [
     file: 'libs/client/clock.ts',
     find: 'slicesOfLimit = 10',
     replace: 'slicesOfLimit = 1',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'if it stalls during a health request',
   },
   {
@@ -2943,7 +2943,7 @@ export const mutants = [
     file: 'libs/client/retry-decision.ts',
     find: '(isBusy && !down.includes(region))',
     replace: 'false',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'and in the same region',
   },
   {
@@ -2952,7 +2952,7 @@ export const mutants = [
     file: 'libs/client/failover.ts',
     find: 'return this.tokens < 1;',
     replace: 'return false;',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'retries only a few calls',
   },
   {
@@ -2961,7 +2961,7 @@ export const mutants = [
     file: 'libs/client/failover.ts',
     find: 'if (!isUsable(target)) this.probe(target);',
     replace: 'void target;',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'returns to a region that was killed',
   },
   {
@@ -2970,7 +2970,7 @@ export const mutants = [
     file: 'libs/client/failover.ts',
     find: 'for (const wake of this.sleeping) wake();',
     replace: '',
-    spec: 'libs/client/simulated-client.spec.ts',
+    spec: 'libs/client/simulated-client.gate.spec.ts',
     test: 'when it closes',
   },
 ];

@@ -57,13 +57,13 @@ describe('the test commands', () => {
 
   it('leave out exactly the files of `npm test` that need servers, if those cannot run', () => {
     const withServers = selectTests(listed, 'test').filter(({ suite }) => suite !== 'in-memory');
-    const leftOut = inNpmTest.filter((file) => needsOf(file).some((need) => /servers|postgres/.test(need)));
+    const leftOut = inNpmTest.filter((file) => needsOf(file).includes('servers'));
     expect(leftOut).toEqual(withServers.flatMap(({ files }) => files));
   });
 
   it('have only needs that `npm test` checks', () => {
     const needs = new Set(inNpmTest.flatMap(needsOf));
-    expect([...needs].sort()).toEqual(['git', 'java', 'postgres', 'servers', 'shell', 'unix']);
+    expect([...needs].sort()).toEqual(['git', 'java', 'servers', 'shell', 'unix']);
   });
 
   it.each([
@@ -81,13 +81,39 @@ describe('the test commands', () => {
     expect(stderr).toMatch(/Postgres 15 or newer|WSL|needs a user with a name/);
   });
 
-  it('keep the properties, the event log on Postgres and regions on real servers in `npm test`', () => {
-    const properties = listed.map(({ file }) => file).filter((file) => file.includes('.property.'));
-    const withServers = [
-      'libs/adapters/postgres/postgres-event-log.it.spec.ts',
-      'test/integration/region-faults.spec.ts',
-    ];
-    expect(inNpmTest).toEqual(expect.arrayContaining([...properties, ...withServers]));
+  it.each([
+    ['real servers', 'test/integration/region-faults.spec.ts'],
+    ['merging', 'libs/core/entity/evolve.property.spec.ts'],
+    ['conflicts', 'test/api/ordinary-edits.spec.ts'],
+    ['texts', 'libs/core/crdt/text/text-integration.property.spec.ts'],
+    ['bounded counters', 'libs/engine/escrow/escrow-transfers.spec.ts'],
+    ['checkouts', 'libs/client/session/stock/take-units.spec.ts'],
+    ['strong types', 'test/api/http/strong.spec.ts'],
+    ['transaction functions', 'test/api/transaction-reads.spec.ts'],
+    ['unique values', 'libs/client/session/unique-values.spec.ts'],
+    ['queries', 'libs/engine/queries/entity-queries.spec.ts'],
+    ['point-in-time reads', 'libs/engine/reads/point-in-time-reads.spec.ts'],
+    ['the change feed', 'test/api/grpc/feed.spec.ts'],
+    ['events on Kafka', 'test/api/events/events.spec.ts'],
+    ['retention', 'libs/engine/retention/retention.spec.ts'],
+    ['erasure', 'libs/engine/retention/erasures.spec.ts'],
+    ['the purge', 'libs/engine/retention/purges.spec.ts'],
+    ['verification', 'libs/engine/verification/background-verification.spec.ts'],
+    ['a restore', 'libs/engine/lifecycle/restored-database.spec.ts'],
+    ['a bootstrap', 'libs/engine/lifecycle/bootstrap/database-bootstrap.spec.ts'],
+    ['the removal of a region', 'libs/engine/lifecycle/removals.spec.ts'],
+    ['an upgrade', 'test/api/finishing-an-upgrade.spec.ts'],
+    ['the frozen formats', 'test/compatibility/records.spec.ts'],
+    ['failover', 'test/client-simulation/simulation.spec.ts'],
+    ['HTTP', 'test/api/http/entities.spec.ts'],
+    ['gRPC', 'test/api/grpc/atoll.spec.ts'],
+    ['access', 'test/api/http/access.spec.ts'],
+    ['Nest', 'test/api/nestjs.spec.ts'],
+    ['several deployments', 'test/api/nestjs-deployments.spec.ts'],
+    ['the browser client', 'libs/client/live/entity/round.spec.ts'],
+    ['the test kit', 'libs/testing/start-atoll.spec.ts'],
+  ])('keep a test of %s in `npm test`', (_feature, file) => {
+    expect(inNpmTest).toContain(file);
   });
 
   it.each([

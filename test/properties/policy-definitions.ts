@@ -1,6 +1,6 @@
 /**
  * The value of each merge policy by definition: computed from all changes of a field at once, without regard
- * to cost and without the code of the policy. `libs/core/crdt/policy.property.spec.ts` compares the two.
+ * to cost and without the code of the policy. `libs/core/crdt/policy.property.gate.spec.ts` compares the two.
  *
  * For a new policy, add its definition here and a case to `simpleCases` below. PROTOCOL §§4, 5 and 11 have
  * the rules.

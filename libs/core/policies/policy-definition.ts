@@ -2,7 +2,7 @@ import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/js
 
 /**
  * Everything about a policy except merging (ADR 0025). It works on values as reads show them, and needs no
- * state. `definition-of.property.spec.ts` compares each definition with the code that merges.
+ * state. `definition-of.property.gate.spec.ts` compares each definition with the code that merges.
  */
 export type PolicyDefinition = PolicyDetails & Omit<PolicyPreview, 'entry'>;
 

@@ -17,7 +17,7 @@ const stepMillis = 40;
 const partitionMillis = 2_000;
 /**
  * A backlog of seconds arrives in many batches. No entity has enough events for a checkpoint: that is a
- * replay in the background, with or without a partition, and long-history.spec.ts counts it.
+ * replay in the background, with or without a partition, and long-history.gate.spec.ts counts it.
  */
 const limits = { batchItemsMax: 32, recordEventsMax: 16, fetchEventsMax: 32, checkpointEvents: 1_000_000 };
 

@@ -24,7 +24,7 @@ const leader = 'us';
 const shards = 16;
 /**
  * How long after its maximum wait an operation may fail. That depends on the load of the machine, so only the
- * full size limits it. `libs/engine/region/latency.spec.ts` checks it with a simulated clock.
+ * full size limits it. `libs/engine/region/latency.gate.spec.ts` checks it with a simulated clock.
  */
 const lateMillisMax = sized({ short: Infinity, full: 50 });
 /** Maximum waits of the tries. All end before the shards of a paused process are taken over. */

@@ -29,7 +29,7 @@ const perSecond = 200;
 const writersPerRegion = 20;
 /**
  * Longest time without a successful write during a planned handover. That depends on the load of the machine,
- * so only the full size limits it. `libs/engine/region/latency.spec.ts` checks it with a simulated clock.
+ * so only the full size limits it. `libs/engine/region/latency.gate.spec.ts` checks it with a simulated clock.
  */
 const gapMillisMax = sized({ short: Infinity, full: 1_000 });
 

@@ -1,4 +1,3 @@
-// @needs postgres
 import { afterAll, beforeAll } from 'vitest';
 import { eventLogContract } from '@atoll/test/contracts/event-log.contract.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
