@@ -29,10 +29,10 @@ jobs:
     env:
       IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
     steps:
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - name: Check the files, and derive the names
@@ -72,13 +72,15 @@ jobs:
           echo "digest=$digest" >>"$GITHUB_OUTPUT"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           helm push "atoll-chart-$VERSION.tar.gz" "oci://$REGISTRY/charts"
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@v4
         with:
           subject-name: ${{ env.REGISTRY }}/region
           subject-digest: ${{ steps.push.outputs.digest }}
           push-to-registry: true
+          # The record would need a further permission, and only organizations can have one.
+          create-storage-record: false
 
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@v4
         with:
           subject-checksums: SHA256SUMS
       - name: Publish all files as a release
