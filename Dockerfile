@@ -5,8 +5,9 @@ FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \
   && rm -rf /var/lib/apt/lists/*
-COPY deploy/images/region /tmp/node
-RUN /tmp/node/install-node.sh /opt/tools \
+COPY deploy/images/install-from-conda-forge.sh /tmp/images/
+COPY deploy/images/region /tmp/images/region
+RUN /tmp/images/region/install-node.sh /opt/tools \
   # What running needs: the program, and the libraries that it finds in ../lib.
   && mkdir -p /opt/node/bin /opt/node/lib \
   && cp /opt/tools/bin/node /opt/node/bin/ \

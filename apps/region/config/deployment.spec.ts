@@ -113,7 +113,7 @@ describe('docker-compose.yml', () => {
     expect(services[`${server}-us`]?.volumes).toContain(`${server}-us:${volume}`);
   });
 
-  it('configures the Kafka image from Debian packages as it does the official one', () => {
+  it('configures the stand-in image of Kafka as it does the official one', () => {
     const folder = mkdtempSync(join(tmpdir(), 'atoll-kafka-'));
     try {
       // In place of Java: prints the settings of the broker.
