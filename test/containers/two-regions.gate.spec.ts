@@ -63,6 +63,11 @@ function readAfter(region: RegionClient, entity: EntityRef, written: WriteResult
 
 const conflictsIn = async (region: RegionClient) => (await region.conflicts(ada)).conflicts;
 
+function containerOf(region: RegionClient): string {
+  const filter = `--filter=publish=${new URL(region.url).port}`;
+  return spawnSync('docker', ['ps', '--quiet', filter], { encoding: 'utf8' }).stdout.trim();
+}
+
 describe('two regions in containers', () => {
   it('accept writes while they are disconnected, then converge and list one conflict', async () => {
     onTestFailed(() => void process.stdout.write(`${log.slice(-120).join('\n')}\n`));
@@ -102,8 +107,7 @@ describe('two regions in containers', () => {
   });
 
   it('have an `atoll` that finds both regions in the settings of its container', async () => {
-    const filter = `--filter=publish=${new URL(us.url).port}`;
-    const container = spawnSync('docker', ['ps', '--quiet', filter], { encoding: 'utf8' }).stdout.trim();
+    const container = containerOf(us);
     const inContainer = (command: string) =>
       spawnSync('docker', ['exec', '-i', '--user=4321', container, 'atoll', ...command.split(' ')], {
         input: atoll.token,
@@ -115,6 +119,19 @@ describe('two regions in containers', () => {
       stdout: expect.stringContaining('Grace'),
     });
     expect(inContainer('doctor').stdout).toMatch(/^ok +settings +region us /m);
+  });
+
+  it('load a schema that uses `Temporal`, even with a calendar other than ISO', () => {
+    const schema = `
+      import { defineAtoll, entity, counter } from '@atoll/schema';
+      const { year } = Temporal.PlainDate.from('2027-01-01').withCalendar('hebrew');
+      export default defineAtoll({ entities: { ['year' + year]: entity({ fields: { visits: counter() } }) } });`;
+    const script = 'export ATOLL_CONFIG=/tmp/temporal.mjs; cat >$ATOLL_CONFIG; atoll doctor';
+    const { stdout } = spawnSync('docker', ['exec', '-i', containerOf(us), 'sh', '-c', script], {
+      input: schema,
+      encoding: 'utf8',
+    });
+    expect(stdout).toMatch(/^ok +entity types +year5787$/m);
   });
 
   it('respond again after a pause, and keep an acknowledged write when the service is killed', async () => {

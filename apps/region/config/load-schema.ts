@@ -1,3 +1,5 @@
+// A schema may use `Temporal`, which Node 26 has, but not the build in our image. A native one is kept.
+import 'temporal-polyfill/full/global';
 import { resolve } from 'node:path';
 import { messageOf } from '@atoll/core/errors.js';
 import type { Atoll } from '@atoll/schema';
