@@ -50,17 +50,13 @@ export class BrokerConnection implements PooledConnection {
       connectTimeout: limits.loginMillisMax,
       requestTimeout: limits.responseMillisMax,
       retries: 0,
+      // A NAT gateway silently drops a connection that stays idle in its pool.
+      keepAlive: { initialDelay: 60_000 },
     });
   }
 
   async open(): Promise<void> {
-    const connecting = this.ready();
-    const connection = this.client.connections.getEstablishedConnection(this.broker);
-    // A NAT gateway silently drops a connection that stays idle in its pool.
-    connection?.socket.setKeepAlive(true, 60_000);
-    // Only `close` stops the timer for the next login.
-    connection?.once('close', () => void connection.close());
-    await this.whileResponding(connecting, limits.connectMillisMax);
+    await this.whileResponding(this.ready(), limits.connectMillisMax);
     await this.whileResponding(this.api('Metadata'));
   }
 
