@@ -105,10 +105,6 @@ function project(
   };
 }
 
-// Node 24 sometimes hangs while it tears down its environment after the last test. `process.exit` skips the
-// teardown. Vitest loads this file once per project, and one listener is enough.
-process.off('beforeExit', process.exit).once('beforeExit', process.exit);
-
 export default defineConfig({
   ...shared,
   plugins: nestFolder ? [nestFrom(nestFolder)] : [],
