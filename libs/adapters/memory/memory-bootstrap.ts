@@ -1,4 +1,3 @@
-import { deserialize, serialize } from 'node:v8';
 import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { withOwnDeclared } from '@atoll/core/entity/catalog.js';
@@ -11,6 +10,7 @@ import type {
   BootstrapTarget,
 } from '@atoll/engine/ports/region-database.js';
 import type { EventRecord, MemoryDatabase } from './memory-database.js';
+import { pack, unpack } from './pack.js';
 
 interface HeldSnapshot {
   readonly id: string;
@@ -25,9 +25,6 @@ interface HeldSnapshot {
  * none.
  */
 const snapshotsOf = new WeakMap<MemoryDatabase, Map<string, HeldSnapshot>>();
-
-const pack = (value: unknown): string => serialize(value).toString('base64');
-const unpack = (text: string): unknown => deserialize(Buffer.from(text, 'base64'));
 
 /** A database in memory from which other regions bootstrap, as one process uses it. */
 export class MemoryBootstrapSource implements BootstrapSource {
