@@ -84,6 +84,7 @@ function project(
       tags: [{ name: 'long', description: 'The gate leaves this test out. `npm run test:long` runs it.' }],
       setupFiles: [
         './test/fixed-seed.ts',
+        './test/report-seed.ts',
         ...(process.env.ATOLL_SHARE_ALL_CALLS ? ['./test/share-all-calls.ts'] : []),
         ...(nestFolder ? ['./test/check-loaded-nest.ts'] : []),
       ],

@@ -17,7 +17,6 @@ import type {
   PostgresEventLogOptions,
 } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
-import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
 import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
@@ -47,6 +46,7 @@ import { ErrorReporter } from '@atoll/region/telemetry/error-reporter.js';
 import { AuditLog } from '@atoll/region/telemetry/audit-log.js';
 import { FixedLinks } from '../simulation/harness/fixed-links.js';
 import { testAuth, testHashing, testTokenAuth } from '../simulation/harness/memory-auth.js';
+import { seededRandom } from '../test-seed.js';
 import { freePort } from './free-port.js';
 import { apiSchema } from './schema.js';
 
@@ -125,6 +125,8 @@ export class MemoryApiServers {
   readonly versions = new Map<string, string>();
   private readonly network: MemoryNetwork;
   private readonly apiServers = new Map<string, MemoryApiServer>();
+  /** Each start of a process gets other random numbers, because mutation ids must not repeat. */
+  private starts = 0;
   /** Offset of the wall clocks of the processes to those of their databases. */
   wallAheadMillis = 0;
 
@@ -358,7 +360,7 @@ export class MemoryApiServers {
       tokenAuth: testTokenAuth(region),
       ...this.overrides.authOf?.(region),
       hashing: testHashing,
-      random: systemRandom,
+      random: seededRandom(`${name}, start ${(this.starts += 1)}`),
       clock: { ...systemClock, wallMillis: () => systemClock.wallMillis() + this.wallAheadMillis },
       telemetry,
       restart: host.restart,
