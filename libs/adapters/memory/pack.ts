@@ -1,6 +1,8 @@
 import { assert } from '@atoll/core/encoding/assert.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 
-type Packed = string | number | boolean | null | readonly [tag: string, ...content: Packed[]];
+/** An array begins with a tag that names its type. */
+type Packed = string | number | boolean | null | readonly Packed[];
 
 /**
  * Turns the tables of a database in memory into ASCII text. An object that occurs twice stays one object.
@@ -46,10 +48,10 @@ export function unpack(text: string): unknown {
     objects.push(value);
     return value;
   }
-  return decode(JSON.parse(Buffer.from(text, 'base64').toString()) as Packed);
+  return decode(parseJson(Buffer.from(text, 'base64').toString()) as Packed);
 }
 
-function objectOf(tag: string, content: unknown[]): object {
+function objectOf(tag: unknown, content: unknown[]): object {
   if (tag === 'bytes') return Uint8Array.from(Buffer.from(content[0] as string, 'base64'));
   if (tag === 'array') return content;
   if (tag === 'set') return new Set(content);
