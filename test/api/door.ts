@@ -24,9 +24,10 @@ export class Door {
   async open(): Promise<void> {
     this.isStalled = false;
     if (this.server) return;
-    this.server = createServer((inbound) => {
+    // Nagle's algorithm would hold a small write for up to 40 ms of real time, while the fast clock runs on.
+    this.server = createServer({ noDelay: true }, (inbound) => {
       this.onConnection?.(inbound);
-      const outbound = connect(this.target, '127.0.0.1');
+      const outbound = connect({ port: this.target, host: '127.0.0.1', noDelay: true });
       for (const [from, to] of [
         [inbound, outbound],
         [outbound, inbound],
