@@ -8,20 +8,30 @@ export interface TestResponse {
   readonly body: any;
 }
 
+const responseMillisMax = 20_000;
+
 /** Sends an HTTP request without the client library. */
 export async function sendRequest(
   base: string,
   { method = 'POST', url, headers = {}, body }: Omit<InvalidRequest, 'name' | 'code'>,
 ): Promise<TestResponse> {
-  const response = await fetch(`${base}${url}`, {
-    method,
-    headers: { ...(body === undefined ? {} : { 'content-type': 'application/json' }), ...headers },
-    ...(body === undefined ? {} : { body: typeof body === 'string' ? body : new Uint8Array(body) }),
-    signal: AbortSignal.timeout(20_000),
-  });
-  const text = await response.text();
-  const isJson = /[/+]json/.test(response.headers.get('content-type') ?? '');
-  return { status: response.status, headers: response.headers, body: isJson ? JSON.parse(text) : text };
+  // The limit must use the same clock as the region, and the fast clock does not replace
+  // `AbortSignal.timeout`. On a busy machine, a wait of 15 s on that clock can take longer in real time.
+  const late = new AbortController();
+  const limit = setTimeout(() => late.abort(new Error(`no response to ${method} ${url}`)), responseMillisMax);
+  try {
+    const response = await fetch(`${base}${url}`, {
+      method,
+      headers: { ...(body === undefined ? {} : { 'content-type': 'application/json' }), ...headers },
+      ...(body === undefined ? {} : { body: typeof body === 'string' ? body : new Uint8Array(body) }),
+      signal: late.signal,
+    });
+    const text = await response.text();
+    const isJson = /[/+]json/.test(response.headers.get('content-type') ?? '');
+    return { status: response.status, headers: response.headers, body: isJson ? JSON.parse(text) : text };
+  } finally {
+    clearTimeout(limit);
+  }
 }
 
 /** The properties of a problem that not every problem has. */
