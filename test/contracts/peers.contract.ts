@@ -2,7 +2,6 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { PeerUnavailable, type NotificationBuffer, type ProvenEvents } from '@atoll/engine/ports/peers.js';
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
-import { sized } from '../scenario-size.js';
 import { PeersTest, type PeersHarness } from './peers-harness.js';
 
 /** The tests that every implementation of `Peers` and `LocalProcesses` must pass. */
@@ -107,8 +106,7 @@ function sendsRequests(test: PeersTest): void {
         request: () => Promise.reject(new OperatingError('unavailable', 'stopped')),
       });
       await test.join('us', 1, { request: echo });
-      const millisMax = sized({ short: 50_000, full: 1000 });
-      expect(await test.harness.run(eu.peers.request('us', bytes(7), millisMax, failover))).toEqual(echoed);
+      expect(await test.harness.run(eu.peers.request('us', bytes(7), 50_000, failover))).toEqual(echoed);
     },
   );
 

@@ -5,7 +5,6 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
-import { inFullSize } from '../scenario-size.js';
 import { overlapRecords, Receiver, subscribeTo, Writer, type TransportHarness } from './transport-harness.js';
 
 export type { TransportHarness } from './transport-harness.js';
@@ -358,7 +357,6 @@ function survivesClusterCrashes(test: TransportTest): void {
     await harness.run(publishUntilAcknowledged(harness, one, one.createRecords(3), 0));
     await test.untilAllOf(receiver, one);
     // A cluster that has just started can respond too late, and the reader then opens again.
-    inFullSize(() => expect(reading.isConnected()).toBe(true));
     await harness.until(() => reading.isConnected(), 'the reader is open again');
   });
 

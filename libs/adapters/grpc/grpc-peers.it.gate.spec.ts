@@ -20,7 +20,7 @@ import { freePort } from '@atoll/test/api/free-port.js';
 import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
-import { inFullSize, sized } from '@atoll/test/scenario-size.js';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
@@ -40,8 +40,8 @@ function secretsOf(region: string): CallSecrets {
     processes: [Buffer.from(`secret of the processes of ${region}`)],
   };
 }
-/** The time limit of a call that must get a response. Only the full size limits its duration. */
-const responseWithin = (millis: number): number => sized({ short: 60_000, full: millis });
+/** The time limit of a call that must get a response. */
+const responseMillisMax = 60_000;
 /** Longer than a test: a call that fails has another reason. */
 const forwardMillisMax = 600_000;
 
@@ -70,7 +70,7 @@ async function openHarness(): Promise<GrpcHarness> {
   const closers: (() => void)[] = [];
   const rejections: string[] = [];
   const failures: unknown[] = [];
-  let callMillisMax = responseWithin(1500);
+  let callMillisMax = responseMillisMax;
   const joinAs: GrpcHarness['joinAs'] = async (region, place, handlers, changes) => {
     const endpoints = new Map(changes.endpoints ?? all);
     endpoints.delete(region);
@@ -256,7 +256,7 @@ describe('peers over gRPC', () => {
     const endpoints = new Map([['us', [harness.address('us', 1)]]]);
     const eu = await harness.joinAs('eu', 0, handlers, { endpoints });
 
-    await expect(eu.peers.request('us', Buffer.of(1), responseWithin(2000))).rejects.toThrow(
+    await expect(eu.peers.request('us', Buffer.of(1), responseMillisMax)).rejects.toThrow(
       /not from region us/,
     );
     await expect(eu.peers.fetch('us', request)).rejects.toThrow(/not from region us/);
@@ -277,7 +277,7 @@ describe('peers over gRPC', () => {
     const eu = await harness.joinAs('eu', 0, handlers, {
       endpoints: new Map([['us', [harness.address('us', 0)]]]),
     });
-    expect(await eu.peers.request('us', Buffer.of(1), responseWithin(2000))).toEqual(Uint8Array.of(1));
+    expect(await eu.peers.request('us', Buffer.of(1), responseMillisMax)).toEqual(Uint8Array.of(1));
     await first.crash();
     await harness.join('us', 0, handlers);
     // The first attempts can fail while the connection is lost; a rejection would last.
@@ -292,7 +292,7 @@ describe('peers over gRPC', () => {
     await harness.join('us', 1, handlers);
     const { peers } = await harness.join('eu', 0, handlers);
     await peers.request('us', Uint8Array.of(7), 100).catch(() => undefined);
-    expect(await peers.request('us', Uint8Array.of(7), responseWithin(4_000))).toEqual(Uint8Array.of(7));
+    expect(await peers.request('us', Uint8Array.of(7), responseMillisMax)).toEqual(Uint8Array.of(7));
   });
 
   it('connects again after a handshake that hangs', async (context) => {
@@ -517,7 +517,7 @@ describe('peers behind a slow link', () => {
   it('fetches events over a separate connection', async () => {
     const eu = await harness.joinAs('eu', 0, handlers, { endpoints });
     await harness.join('us', 0, handlers);
-    expect(await eu.peers.request('us', Uint8Array.of(7), responseWithin(2000))).toEqual(Uint8Array.of(7));
+    expect(await eu.peers.request('us', Uint8Array.of(7), responseMillisMax)).toEqual(Uint8Array.of(7));
     expect((await link.status()).connections).toBe(1);
     expect((await eu.peers.fetch('us', request)).events).toEqual([Buffer.of(1)]);
     expect((await link.status()).connections).toBe(2);

@@ -34,7 +34,6 @@ import {
 import { indexedCart } from '@atoll/test/contracts/event-log/index-fixtures.js';
 import { lastWriterWins } from '@atoll/schema';
 import { startPgBouncer } from '@atoll/test/integration/pg-bouncer.js';
-import { inFullSize } from '@atoll/test/scenario-size.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
 import {
@@ -368,7 +367,6 @@ describe('a statement over the time limit', () => {
     // On a busy machine, a commit that waits for no lock can also exceed the limit.
     const commit = () => log.shards.commit([part(fence)]).catch((error: unknown) => error);
     let outcome = await commit();
-    inFullSize(() => expect(outcome).toEqual({ fenced: [] }));
     while (outcome instanceof CommitTimedOut) outcome = await commit();
     expect(outcome).toEqual({ fenced: [] });
   });

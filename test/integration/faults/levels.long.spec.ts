@@ -16,17 +16,11 @@ import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
-import { measureLateness } from './lateness.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'] as const;
 const leader = 'us';
 const shards = 16;
-/**
- * How long after its maximum wait an operation may fail. That depends on the load of the machine, so only the
- * full size limits it. `libs/engine/region/latency.gate.spec.ts` checks it with a simulated clock.
- */
-const lateMillisMax = sized({ short: Infinity, full: 50 });
 /** Maximum waits of the tries. All end before the shards of a paused process are taken over. */
 const maxWaitsMillis = sized({ short: [300], full: [100, 300, 500, 700] });
 const rounds = sized({ short: 3, full: 10 });
@@ -96,26 +90,18 @@ async function newNoteOwnedBy(index: number, newEntity = newNote): Promise<Entit
 }
 
 /**
- * Expects one of the error codes for each maximum wait, within `lateMillisMax` after it. Runs one operation
- * at a time: concurrent ones would measure the queues of a small machine.
+ * Expects one of the error codes for each maximum wait. `libs/engine/region/latency.spec.ts` checks with a
+ * simulated clock how soon the errors come.
  */
-async function expectTimelyErrors(
+async function expectErrors(
   name: string,
   codes: readonly string[],
   run: (options: { readonly maxWaitMillis: number }) => Promise<unknown>,
 ): Promise<void> {
-  const late: number[] = [];
   for (const maxWaitMillis of maxWaitsMillis) {
-    const { value: error, lateMillis } = await measureLateness(maxWaitMillis, () =>
-      errorOf(run({ maxWaitMillis })),
-    );
+    const error = await errorOf(run({ maxWaitMillis }));
     expect(codes, `${name}: ${error.message}`).toContain(error.code);
-    late.push(lateMillis);
   }
-  process.stdout.write(
-    `${name}: failed ${late.map((one) => one.toFixed(0)).join(', ')} ms after the maximum wait\n`,
-  );
-  expect(Math.max(...late), name).toBeLessThan(lateMillisMax);
 }
 
 describe('levels on real regions with real delays', () => {
@@ -193,36 +179,36 @@ describe('levels on real regions with real delays', () => {
         ap.read(newNote(), { consistency, ...options });
       const acks = (wanted: string) => (options: CallOptions) =>
         write(ap, newNote(), { acks: wanted, ...options });
-      await expectTimelyErrors('quorum', ['no_quorum'], read('quorum'));
-      await expectTimelyErrors('bounded', ['too_stale'], read('bounded;max=90ms'));
-      await expectTimelyErrors('session', ['not_caught_up'], (o) => ap.read(newNote(), { session, ...o }));
-      await expectTimelyErrors('causal', ['not_caught_up'], (o) => read('causal')({ session, ...o }));
-      await expectTimelyErrors('session, write', ['not_caught_up'], (o) =>
+      await expectErrors('quorum', ['no_quorum'], read('quorum'));
+      await expectErrors('bounded', ['too_stale'], read('bounded;max=90ms'));
+      await expectErrors('session', ['not_caught_up'], (o) => ap.read(newNote(), { session, ...o }));
+      await expectErrors('causal', ['not_caught_up'], (o) => read('causal')({ session, ...o }));
+      await expectErrors('session, write', ['not_caught_up'], (o) =>
         write(ap, newNote(), { session, ...o }),
       );
-      await expectTimelyErrors('acks=1', ['acks_incomplete'], acks('1'));
-      await expectTimelyErrors('acks=majority', ['acks_incomplete'], acks('majority'));
-      await expectTimelyErrors('acks=all', ['acks_incomplete'], (o) =>
+      await expectErrors('acks=1', ['acks_incomplete'], acks('1'));
+      await expectErrors('acks=majority', ['acks_incomplete'], acks('majority'));
+      await expectErrors('acks=all', ['acks_incomplete'], (o) =>
         write(other!, noteOfOther, { acks: 'all', ...o }),
       );
-      await expectTimelyErrors('strong', ['no_majority', 'not_leader', 'deadline_exceeded'], (o) =>
+      await expectErrors('strong', ['no_majority', 'not_leader', 'deadline_exceeded'], (o) =>
         ap.read(strongNote, { consistency: 'strong', ...o }),
       );
-      await expectTimelyErrors('strong, write', ['no_majority', 'not_leader', 'deadline_exceeded'], (o) =>
+      await expectErrors('strong, write', ['no_majority', 'not_leader', 'deadline_exceeded'], (o) =>
         write(ap, strongNote, o),
       );
       await cutBetween(harness.stack, 'us', 'eu');
       const isolatedCodes = ['no_majority', 'not_leader', 'deadline_exceeded', 'not_caught_up'];
-      await expectTimelyErrors("strong read in the leader's region", isolatedCodes, (o) =>
+      await expectErrors("strong read in the leader's region", isolatedCodes, (o) =>
         us!.read(strongNote, { consistency: 'strong', ...o }),
       );
-      await expectTimelyErrors("strong write in the leader's region", isolatedCodes, (o) =>
+      await expectErrors("strong write in the leader's region", isolatedCodes, (o) =>
         write(us!, strongNote, o),
       );
       harness.service(leader, 1).signal('SIGSTOP');
       try {
         const pausedCodes = ['owner_moved', 'unavailable', 'deadline_exceeded'];
-        await expectTimelyErrors('write to a paused owner', pausedCodes, (o) => write(us!, noteOfOther, o));
+        await expectErrors('write to a paused owner', pausedCodes, (o) => write(us!, noteOfOther, o));
       } finally {
         harness.service(leader, 1).signal('SIGCONT');
       }
