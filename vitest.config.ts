@@ -53,6 +53,8 @@ interface ProjectOptions {
   /** Test files that run at the same time. Default: 2, one per core of a small machine. */
   readonly workers?: number;
   readonly globalSetup?: string;
+  /** Run before each test file. */
+  readonly setupFiles?: readonly string[];
   /** Runs several files in one process, one after another. For suites that keep no state in modules. */
   readonly reuseWorkers?: boolean;
   /** `test` and `expect` need no import. The tests of the examples also run with Jest. */
@@ -68,6 +70,7 @@ function project(
     timeoutMillis,
     workers = 2,
     globalSetup,
+    setupFiles = [],
     reuseWorkers = false,
     globals = false,
     nodeOptions = [],
@@ -85,6 +88,7 @@ function project(
       setupFiles: [
         './test/fixed-seed.ts',
         './test/report-seed.ts',
+        ...setupFiles,
         ...(process.env.ATOLL_SHARE_ALL_CALLS ? ['./test/share-all-calls.ts'] : []),
         ...(nestFolder ? ['./test/check-loaded-nest.ts'] : []),
       ],
@@ -164,6 +168,7 @@ export default defineConfig({
       project('packages', {
         include: ['test/packages/**/*.spec.ts', 'examples/shop/test/mailer.spec.ts'],
         timeoutMillis: seconds(400),
+        setupFiles: ['./test/packages/fixed-releases.ts'],
         globals: true,
         workers: 1,
       }),

@@ -56,6 +56,7 @@ const scripts = {
   test: { run: 'scripts/test.mjs' },
   'test:gate': { run: 'scripts/test.mjs --gate' },
   'test:long': { run: 'scripts/test.mjs --long' },
+  'test:search': { run: 'scripts/test.mjs --search' },
   'test:one': { run: `${vitest} run`, first: [buildAll] },
   'test:watch': { run: `${vitest} watch --project=in-memory:*` },
   'test:upgrade': { run: 'test/dist/compatibility/upgrade-main.js', first: [buildAll] },

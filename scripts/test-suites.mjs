@@ -6,10 +6,11 @@
  *     NAME.long.spec.ts   neither
  *
  * `npm run test:long` runs every file once, in the full size. See `test/scenario-size.ts`.
+ * `npm run test:search` runs some of them with new seeds and releases. See `test/search.ts`.
  */
-import { globSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root, withSlashes } from './node.mjs';
+import { root } from './node.mjs';
 
 /**
  * The name of a project in vitest.config.ts begins with its suite. The suites run one after another, because
@@ -33,18 +34,9 @@ const namedParts = [
   'browsers',
   'tour',
   'nest-versions',
+  'drills-1',
+  'drills-2',
 ];
-
-/**
- * The drills in two halves.
- *
- * @param {number} half
- */
-function drills(half) {
-  const files = globSync('drills/*.ts', { cwd: root }).map(withSlashes).sort();
-  const chosen = files.filter((_file, index) => index % 2 === half);
-  return ['node', 'bin/atoll.js', 'drill', 'run', ...chosen, '--reports', '.atoll/reports/drills'];
-}
 
 /** @type {Record<string, readonly string[]>} the parts that run a command */
 export const commandParts = {
@@ -59,17 +51,24 @@ export const commandParts = {
     'test/api/',
     'libs/client/',
   ],
-  'drills-1': drills(0),
-  'drills-2': drills(1),
   upgrade: ['node', 'scripts/run.mjs', 'test:upgrade'],
   // It needs cgroup v1, which the machines of the nightly job do not have.
   kubernetes: ['node', 'scripts/run.mjs', 'test:kubernetes'],
-  // The default of 2,000,000 changes takes up to 34 minutes.
-  soak: ['npm', 'run', 'bench', '--', '--only', 'soak', '--check', '--changes', '1500000'],
 };
 
 /** The parts of `npm run test:long`. Each takes at most 30 minutes on two cores. */
 export const longParts = [...suites, ...namedParts, ...Object.keys(commandParts)];
+
+/** The parts of `npm run test:search`: those for which `selectSearches` finds files. */
+export const searchParts = [
+  ...suites,
+  'seeds',
+  'faults',
+  'histories',
+  'lifecycle',
+  'browsers',
+  'nest-versions',
+];
 
 /**
  * `test`, `gate` or `long`. The examples have their own `npm test`, so their files have no suffix.
@@ -114,6 +113,20 @@ export function selectTests(listed, selection) {
       .filter(({ projectName }) => projectName.split(':')[0] === suite)
       .map(({ file }) => file)
       .filter((file) => tierOf(file) === selection || partOf(file, suite) === selection);
+    return files.length === 0 ? [] : [{ suite, files }];
+  });
+}
+
+/**
+ * Like `selectTests`, but only the files that a search changes: those that import fast-check, or a module
+ * whose name ends with `search`.
+ *
+ * @type {typeof selectTests}
+ */
+export function selectSearches(listed, part) {
+  const searches = /^(import|}).* from '(fast-check|.*search\.js)';$/m;
+  return selectTests(listed, part).flatMap(({ suite, files: all }) => {
+    const files = all.filter((file) => searches.test(readFileSync(join(root, file), 'utf8')));
     return files.length === 0 ? [] : [{ suite, files }];
   });
 }

@@ -6,7 +6,7 @@
 /**
  * @typedef {object} Totals
  * @property {number} passed
- * @property {{ test: string, why: string }[]} failed
+ * @property {{ test: string, file?: string, why: string }[]} failed
  * @property {LeftOut[]} skipped one entry per test
  * @property {LeftOut[]} [notRun] one entry per file
  * @property {FileTime[]} [times]
@@ -69,13 +69,27 @@ function describeTimes(times) {
 }
 
 /**
+ * A failed test of a search is a finding. It passes with other seeds or releases, so it needs its command.
+ *
+ * @param {Totals['failed'][number]} failure
+ * @param {string | undefined} search
+ */
+function describeFailure({ test, file, why }, search) {
+  if (search === undefined) return [`failed: ${test} (${why})`];
+  const command =
+    file === undefined ? 'npm run test:search' : `ATOLL_SCENARIOS=full npm run test:one -- ${file}`;
+  return [`finding: ${test} (${why})`, `  to reproduce it: ATOLL_SEARCH=${search} ${command}`];
+}
+
+/**
  * The time per file, one line per suite, then the skipped and the failed tests. The last line is
  * `N passed, N failed, N skipped`, followed by the number of files that were not run, if there are any.
  *
  * @param {readonly SuiteResult[]} results
+ * @param {string} [search] the value of `ATOLL_SEARCH`
  * @returns {{ text: string, hasPassed: boolean }} A run with a skipped test has not passed.
  */
-export function summarize(results) {
+export function summarize(results, search) {
   const all = {
     passed: results.reduce((total, { passed }) => total + passed, 0),
     failed: results.flatMap(({ failed }) => failed),
@@ -87,7 +101,7 @@ export function summarize(results) {
     ...results.map((result) => `${result.name}: ${countsOf(result)}, ${result.seconds.toFixed(0)} s`),
     ...describeNotRun(all.notRun),
     ...describeSkipped(all.skipped),
-    ...all.failed.map(({ test, why }) => `failed: ${test} (${why})`),
+    ...all.failed.flatMap((failure) => describeFailure(failure, search)),
     countsOf(all),
   ];
   return { text: `${lines.join('\n')}\n`, hasPassed: all.failed.length + all.skipped.length === 0 };

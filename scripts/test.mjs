@@ -4,6 +4,7 @@
  * - `node scripts/test.mjs` is `npm test`.
  * - `node scripts/test.mjs --gate` is `npm run test:gate`.
  * - `node scripts/test.mjs --long [PART...]` is `npm run test:long`. Without a part, it runs all.
+ * - `node scripts/test.mjs --search [PART...]` is `npm run test:search`.
  *
  * The exit code is 0 only if no test failed or was skipped. Only `npm test` without `CI` leaves out the files
  * that this machine cannot run, and names them.
@@ -16,7 +17,14 @@ import { buildIfNeeded } from './build.mjs';
 import { whyNoDocker } from './docker.mjs';
 import { root, runChild, withSlashes } from './node.mjs';
 import { findUnmetNeeds, hasPrograms } from './programs.mjs';
-import { commandParts, longParts, needsOf, selectTests } from './test-suites.mjs';
+import {
+  commandParts,
+  longParts,
+  needsOf,
+  searchParts,
+  selectSearches,
+  selectTests,
+} from './test-suites.mjs';
 import { summarize } from './test-summary.mjs';
 
 /** @import { SuiteResult, Totals } from './test-summary.mjs' */
@@ -98,9 +106,10 @@ async function timed(name, work) {
 /**
  * @param {readonly string[]} selections
  * @param {Record<string, string | undefined>} unmet
+ * @param {typeof selectTests} select
  * @returns {Promise<SuiteResult[]>}
  */
-async function runSelections(selections, unmet) {
+async function runSelections(selections, unmet, select) {
   const why = await buildIfNeeded().catch((error) => error.message);
   if (why !== undefined)
     return [{ ...noTotals(), name: 'build', seconds: 0, failed: [{ test: 'build', why }] }];
@@ -115,7 +124,7 @@ async function runSelections(selections, unmet) {
     const command = commandParts[selection];
     if (command) results.push(await timed(selection, () => runCommand(selection, command)));
     const isLong = longParts.includes(selection);
-    for (const { suite, files: selected } of selectTests(listed, selection)) {
+    for (const { suite, files: selected } of select(listed, selection)) {
       const name = isLong && selection !== suite ? `${selection}, ${suite}` : suite;
       const planned = selected.map((file) => ({ file, why: whyNotRun(file) }));
       const notRun = planned.flatMap(({ file, why }) => (why === undefined ? [] : [{ file, why }]));
@@ -135,14 +144,16 @@ async function runSelections(selections, unmet) {
 function parseArguments([option, ...parts]) {
   if (option === undefined) return { selections: ['test'] };
   if (option === '--gate' && parts.length === 0) return { selections: ['gate'] };
-  if (option !== '--long')
+  if (option !== '--long' && option !== '--search')
     return { error: 'This command takes no arguments. To run one file: npm run test:one -- FILE [-t NAME]' };
-  if (parts.every((part) => longParts.includes(part)))
-    return { selections: parts.length > 0 ? parts : longParts };
-  return { error: `usage: npm run test:long -- [PART...]\nThe parts are ${longParts.join(', ')}.` };
+  const isSearch = option === '--search';
+  const known = isSearch ? searchParts : longParts;
+  if (parts.every((part) => known.includes(part)))
+    return { selections: parts.length > 0 ? parts : known, isSearch };
+  return { error: `usage: npm run test:${option.slice(2)} -- [PART...]\nThe parts are ${known.join(', ')}.` };
 }
 
-const { selections, error } = parseArguments(process.argv.slice(2));
+const { selections, isSearch, error } = parseArguments(process.argv.slice(2));
 const isNpmTest = selections?.includes('test');
 const mayLeaveOut = isNpmTest && !process.env.CI;
 if (error !== undefined) {
@@ -152,7 +163,10 @@ if (error !== undefined) {
   const unmet = mayLeaveOut ? await findUnmetNeeds() : {};
   // The tests start several hundred processes that load the same modules.
   process.env.NODE_COMPILE_CACHE ??= join(root, 'node_modules', '.cache', 'node');
-  const { text, hasPassed } = summarize(await runSelections(selections, unmet));
+  if (isSearch) process.env.ATOLL_SEARCH ??= String(Math.floor(Date.now() / 1000));
+  else delete process.env.ATOLL_SEARCH;
+  const results = await runSelections(selections, unmet, isSearch ? selectSearches : selectTests);
+  const { text, hasPassed } = summarize(results, process.env.ATOLL_SEARCH);
   process.stdout.write(`\n${text}`);
   process.exitCode = hasPassed ? 0 : 1;
 }

@@ -6,6 +6,7 @@
 import { writeFileSync } from 'node:fs';
 
 /** @import { TestCase, TestModule } from 'vitest/node' */
+/** @import { Totals } from './test-summary.mjs' */
 
 /**
  * The first line of the error. Of a property also the second one, which has the seed that reproduces the
@@ -41,22 +42,25 @@ export default class TotalsReporter {
    * @param {readonly { message?: string }[]} unhandledErrors
    */
   onTestRunEnd(modules, unhandledErrors) {
+    /** @type {Totals['failed']} */
     const failed = unhandledErrors.map((error) => ({ test: 'outside any test', why: reasonOf([error]) }));
     const skipped = [];
     let passed = 0;
     for (const module of modules) {
+      const file = module.relativeModuleId;
       const tests = [...module.children.allTests()].filter(isSelected);
       /** @param {TestCase} test */
-      const nameOf = (test) => `${module.relativeModuleId} > ${test.fullName}`;
+      const nameOf = (test) => `${file} > ${test.fullName}`;
       for (const test of tests) {
         const result = test.result();
         const note = result.state === 'skipped' ? result.note : undefined;
         if (result.state === 'passed') passed += 1;
-        else if (result.state === 'failed') failed.push({ test: nameOf(test), why: reasonOf(result.errors) });
-        else skipped.push({ file: module.relativeModuleId, why: note ?? 'no reason given' });
+        else if (result.state === 'failed')
+          failed.push({ test: nameOf(test), file, why: reasonOf(result.errors) });
+        else skipped.push({ file, why: note ?? 'no reason given' });
       }
       const failedOutsideTests = !module.ok() && !tests.some((test) => test.result().state === 'failed');
-      if (failedOutsideTests) failed.push({ test: module.relativeModuleId, why: reasonOf(module.errors()) });
+      if (failedOutsideTests) failed.push({ test: file, file, why: reasonOf(module.errors()) });
     }
     const totals = { passed, failed, skipped, times: modules.map(timeOf) };
     writeFileSync(/** @type {string} */ (process.env.ATOLL_TOTALS_FILE), JSON.stringify(totals));

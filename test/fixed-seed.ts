@@ -1,5 +1,5 @@
-/** Runs before each test file. In the short size, each run of a property test has the same cases. */
+/** Runs before each test file. Each run of a property test has the same cases, except in a search. */
 import * as fc from 'fast-check';
-import { sized } from './scenario-size.js';
+import { seed } from './search.js';
 
-fc.configureGlobal(sized({ short: { seed: 1 }, full: {} }));
+fc.configureGlobal({ seed });

@@ -1,7 +1,6 @@
 /**
- * Tests have two sizes. `npm test` and `.ci/run` run the short size, which has fixed seeds and asserts only
- * what holds on any machine. `npm run test:long` runs the full size, which has new seeds, larger numbers and
- * limits on durations. It needs an idle machine.
+ * Tests have two sizes. `npm test` and `.ci/run` run the short size. `npm run test:long` and
+ * `npm run test:search` run the full size, which has larger numbers.
  *
  * The gate leaves out a test with `{ tags: 'long' }`.
  */
@@ -12,10 +11,7 @@ export function sized<T>(values: { readonly short: T; readonly full: T }): T {
   return isFullSize ? values.full : values.short;
 }
 
-/**
- * Runs assertions that chance or a busy machine can fail: limits on durations and on retries, and the need
- * for a rare situation.
- */
+/** Runs assertions that need many cases, such as the one that a rare situation has occurred. */
 export function inFullSize(assertions: () => void): void {
   if (isFullSize) assertions();
 }

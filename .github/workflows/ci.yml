@@ -97,48 +97,66 @@ jobs:
           path: dist/release
           if-no-files-found: error
 
-  # Each has a machine of its own, because the long tests limit durations.
+  # Each has a machine of its own, because searches and measurements need an idle one.
   nightly:
-    name: nightly (${{ matrix.part }})
+    name: nightly (${{ matrix.command }})
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    # A finding or a missed target fails its job, but only a verdict fails the workflow.
+    continue-on-error: ${{ !startsWith(matrix.command, 'npm run test:long') }}
     strategy:
       fail-fast: false
       matrix:
-        part:
-          - in-memory
-          - adapters
-          - integration
-          - packages
-          - containers
-          - seeds
-          - faults
-          - strong
-          - histories
-          - distance
-          - lifecycle
-          - retention
-          - power-cut
-          - browsers
-          - tour
-          - nest-versions
-          - mutants
-          - shared-requests
-          - drills-1
-          - drills-2
-          - upgrade
-          - soak
+        command:
+          # Verdicts
+          - npm run test:long -- in-memory
+          - npm run test:long -- adapters
+          - npm run test:long -- integration
+          - npm run test:long -- packages
+          - npm run test:long -- containers
+          - npm run test:long -- seeds
+          - npm run test:long -- faults
+          - npm run test:long -- strong
+          - npm run test:long -- histories
+          - npm run test:long -- distance
+          - npm run test:long -- lifecycle
+          - npm run test:long -- retention
+          - npm run test:long -- power-cut
+          - npm run test:long -- browsers
+          - npm run test:long -- tour
+          - npm run test:long -- nest-versions
+          - npm run test:long -- drills-1
+          - npm run test:long -- drills-2
+          - npm run test:long -- mutants
+          - npm run test:long -- shared-requests
+          - npm run test:long -- upgrade
+          # Searches
+          - npm run test:search -- in-memory
+          - npm run test:search -- adapters
+          - npm run test:search -- integration
+          - npm run test:search -- packages
+          - npm run test:search -- containers
+          - npm run test:search -- seeds
+          - npm run test:search -- faults
+          - npm run test:search -- histories
+          - npm run test:search -- lifecycle
+          - npm run test:search -- browsers
+          - npm run test:search -- nest-versions
+          # Measurements. The soak's default of 2,000,000 changes takes up to 34 minutes.
+          - npm run bench -- --only soak --check --changes 1500000
+          - node bin/atoll.js drill run drills/[a-d]*.ts --reports .atoll/reports/drills
+          - node bin/atoll.js drill run drills/[e-z]*.ts --reports .atoll/reports/drills
     steps:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # The upgrade builds an earlier commit.
           fetch-depth: 0
-      - run: .ci/in-container npm run test:long -- ${{ matrix.part }}
-      - if: failure() && startsWith(matrix.part, 'drills')
+      - run: .ci/in-container ${{ matrix.command }}
+      - if: failure() && contains(matrix.command, '--reports')
         uses: actions/upload-artifact@v7
         with:
-          name: reports-${{ matrix.part }}
+          name: reports-${{ strategy.job-index }}
           path: .atoll/reports
           include-hidden-files: true

@@ -7,9 +7,9 @@ import type { EntityRead, EntityRef, FieldOperation, WriteResult } from '@atoll/
 import { createRegionClient, findProblems, readLinks, type RegionClient } from '@atoll/client/admin';
 import { rehearse, startAtoll, type DrillPlan, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
-import { retryInShortSize } from '../integration/retry-in-short-size.js';
+import { retryUnlessSearch } from '../integration/retry-unless-search.js';
 import { repositoryRoot } from '../paths.js';
-import { inFullSize } from '../scenario-size.js';
+import { inSearch } from '../search.js';
 
 /** After a heal, TCP may need seconds to reconnect. Then the regions fetch missing events. */
 const healMillisMax = 90_000;
@@ -51,7 +51,7 @@ const addLine = (key: string, by: number): FieldOperation => ({
 
 function write(region: RegionClient, entity: EntityRef, operation: FieldOperation): Promise<WriteResult> {
   const mutationId = randomUUID();
-  return retryInShortSize(() => region.change(entity, { operations: [operation] }, { mutationId }));
+  return retryUnlessSearch(() => region.change(entity, { operations: [operation] }, { mutationId }));
 }
 
 /** Reads an entity once the region has applied the write. */
@@ -141,12 +141,12 @@ describe('two regions in containers', () => {
     await expect(fetch(`${us.url}/readyz`, { signal: AbortSignal.timeout(500) })).rejects.toThrow(/timeout/);
     await atoll.start('us');
     const isReadyAtOnce = await us.isReady();
-    inFullSize(() => expect(isReadyAtOnce).toBe(true));
+    inSearch(() => expect(isReadyAtOnce).toBe(true));
     await expect.poll(() => us.isReady()).toBe(true);
     const { session } = await write(us, cart, addLine('cup', 1));
     await atoll.kill('us');
     await atoll.start('us');
-    expect((await retryInShortSize(() => us.read(cart, { session }))).value).toMatchObject({
+    expect((await retryUnlessSearch(() => us.read(cart, { session }))).value).toMatchObject({
       lines: { cup: 1 },
     });
   });
@@ -176,7 +176,7 @@ describe('two regions in containers', () => {
     const report = await rehearse({ name: 'eu dies', plan }, atoll);
     expect(report.failures).toEqual([]);
     expect(report.total.acknowledgedWrites).toBeGreaterThan(0);
-    inFullSize(() => {
+    inSearch(() => {
       expect(report.total.failedRequests, JSON.stringify(report.errors)).toBe(0);
       expect(report.total.acknowledgedWrites).toBeGreaterThan(10);
     });

@@ -5,7 +5,14 @@ import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { programs } from '@atoll/devstack/programs/programs.js';
 import { withSlashes } from '../../scripts/node.mjs';
-import { commandParts, longParts, needsOf, selectTests } from '../../scripts/test-suites.mjs';
+import {
+  commandParts,
+  longParts,
+  needsOf,
+  searchParts,
+  selectSearches,
+  selectTests,
+} from '../../scripts/test-suites.mjs';
 import { summarize } from '../../scripts/test-summary.mjs';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
@@ -33,10 +40,8 @@ describe('the test commands', () => {
     expect(longParts.filter((part) => !(part in commandParts) && filesOf(part).length === 0)).toEqual([]);
   });
 
-  it('run each drill in one part of `test:long`', () => {
-    const isDrill = (path: string): boolean => /^drills\/[^/]+\.ts$/.test(path);
-    const named = Object.values(commandParts).flat().filter(isDrill);
-    expect(named.sort()).toEqual(trackedFiles().filter(isDrill).sort());
+  it('have a part of `test:search` for each file that searches', () => {
+    expect(searchParts).toEqual(longParts.filter((part) => selectSearches(listed, part).length > 0));
   });
 
   it('have no test in `npm test` that can be skipped', () => {
@@ -130,7 +135,11 @@ describe('the test commands', () => {
 
   it('have the same parts as the nightly job, whose machines cannot run a Kubernetes node', () => {
     const { jobs } = parse(readText('.github/workflows/ci.yml'));
-    expect(jobs.nightly.strategy.matrix.part).toEqual(longParts.filter((part) => part !== 'kubernetes'));
+    const commands: string[] = jobs.nightly.strategy.matrix.command;
+    expect(commands.filter((command) => command.startsWith('npm run test:'))).toEqual([
+      ...longParts.filter((part) => part !== 'kubernetes').map((part) => `npm run test:long -- ${part}`),
+      ...searchParts.map((part) => `npm run test:search -- ${part}`),
+    ]);
   });
 
   it('have each part in CONTRIBUTING', () => {
@@ -185,6 +194,16 @@ describe('the summary', () => {
       '5 passed, 0 failed, 0 skipped, 2 files not run',
     ]);
     expect(hasPassed).toBe(true);
+  });
+
+  it('prints a finding of a search with the command that reproduces it', () => {
+    const failed = [{ test: 'a.spec.ts > merges', file: 'a.spec.ts', why: 'differs' }];
+    const { text, hasPassed } = summarize([{ ...suite('seeds'), failed }], '1800000000');
+    expect(text.split('\n').slice(-4, -2)).toEqual([
+      'finding: a.spec.ts > merges (differs)',
+      '  to reproduce it: ATOLL_SEARCH=1800000000 ATOLL_SCENARIOS=full npm run test:one -- a.spec.ts',
+    ]);
+    expect(hasPassed).toBe(false);
   });
 
   it('passes a run only if no test was skipped', () => {

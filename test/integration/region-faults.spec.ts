@@ -20,7 +20,7 @@ import { clusterOf } from './faults/topic-tools.js';
 import { execute } from './own-database.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { sharedStack } from './shared-stack.js';
-import { retryInShortSize } from './retry-in-short-size.js';
+import { retryUnlessSearch } from './retry-unless-search.js';
 
 const regions = ['us', 'eu', 'ap'];
 const patient = { timeout: 60_000 };
@@ -52,7 +52,7 @@ const change = (region: string, type: string, operation: FieldOperation, maxWait
 /** For a write that must succeed, also in a region that has just become ready. */
 function store(region: string, type: string, operation: FieldOperation, maxWaitMillis = 5_000) {
   const options = { mutationId: `faults-${(changes += 1)}`, maxWaitMillis };
-  return retryInShortSize(() =>
+  return retryUnlessSearch(() =>
     at(region).change({ type, id: 'faults' }, { operations: [operation] }, options),
   );
 }
@@ -190,7 +190,7 @@ it('serves without a region that led strong shards and had units, when the setti
   await vi.waitFor(isThere, patient);
 
   await suite.takeOut('eu');
-  const strong = await retryInShortSize(() =>
+  const strong = await retryUnlessSearch(() =>
     at('us').read({ type: 'payment', id: 'faults' }, { consistency: 'strong', maxWaitMillis: 20_000 }),
   );
   expect(strong.value).toMatchObject({ capturedBy: 'till' });

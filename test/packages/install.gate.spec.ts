@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { brokenLinks } from '../conventions/broken-links.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { repositoryRoot } from '../paths.js';
-import { sized } from '../scenario-size.js';
+import { isSearch, seed } from '../search.js';
 import { addPackages, installMillisMax, packAll } from './pack-all.js';
 import { run } from './run.js';
 
@@ -30,14 +30,12 @@ async function project(
   return folder;
 }
 
-/**
- * The short size has the version of this repository: a new release of another package must not fail the gate.
- */
+/** A verdict has the version of this repository, and a search the newest one. */
 function withVersion(name: string): string {
   const { devDependencies } = JSON.parse(readText('package.json')) as {
     devDependencies: Record<string, string>;
   };
-  return `${name}@${sized({ short: devDependencies[name], full: 'latest' })}`;
+  return `${name}@${isSearch ? 'latest' : devDependencies[name]}`;
 }
 
 const schema = `
@@ -224,7 +222,6 @@ describe.concurrent(
       },
     );
 
-    // The tests of the shop draw a new seed in each run.
     it(
       'run the example shop with Nest 11 and Jest in CommonJS, in memory and with servers',
       { tags: 'long' },
@@ -233,14 +230,13 @@ describe.concurrent(
         await addPackages('npm', shop);
         await run('npm', ['install', ...installOptions, '--prefer-offline'], shop);
         await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
-        await withRegions(() => run('npm', ['test'], shop));
+        await withRegions(() => run('npm', ['test'], shop, { ...process.env, SEED: String(seed) }));
         await withRegions(() =>
           run('npm', ['run', 'test:servers', '--', 'shop.spec', 'confirmation.spec'], shop),
         );
       },
     );
 
-    // A new release of Nest can fail this test without any change here.
     it(
       'run the example shop with the current Nest and Vitest, in memory and with servers',
       { tags: 'long' },
@@ -259,7 +255,6 @@ describe.concurrent(
       },
     );
 
-    // It also installs the latest releases.
     it('build the example board', { tags: 'long' }, async () => {
       const board = join(scratch, 'board');
       const filter = (path: string): boolean => basename(path) !== 'dist';

@@ -6,11 +6,12 @@ import { minVersion } from 'semver';
 import { expect, it } from 'vitest';
 import { readText } from '../conventions/repository.js';
 import { repositoryRoot } from '../paths.js';
+import { isSearch } from '../search.js';
 import { nestPackagesOf, newestVersions, readManifest, type Versions } from './package-versions.js';
 import { run } from './run.js';
 
 /** Of one installation and its tests. A part of `test:long` has 30 minutes. */
-const runMillisMax = 14 * 60_000;
+const runMillisMax = 28 * 60_000;
 
 const packages = nestPackagesOf(join(repositoryRoot, 'test'));
 
@@ -49,7 +50,7 @@ async function install(folder: string, dependencies: Versions): Promise<void> {
   await run('npm', ['install', '--legacy-peer-deps', '--ignore-scripts', '--no-audit'], folder);
 }
 
-it.for(['oldest', 'newest'])(
+it.for([isSearch ? 'newest' : 'oldest'])(
   'passes the tests of @atoll/nestjs with the %s Nest',
   { timeout: runMillisMax },
   async (age) => {

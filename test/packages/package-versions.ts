@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { maxSatisfying } from 'semver';
 import { repositoryRoot } from '../paths.js';
+import { releasesUntilMillis } from './fixed-releases.js';
 import { run } from './run.js';
 
 /** The version of each package. */
@@ -28,15 +30,23 @@ export function installedNestVersions(project: string): Versions {
   return Object.fromEntries(nestPackagesOf(project).map((name) => [name, versionOf(name)]));
 }
 
+interface Releases {
+  readonly 'dist-tags.latest': string;
+  readonly time: Record<string, string>;
+}
+
 /**
- * Asks the registry. `npm install NAME` can choose an older version: one from its cache, or one whose
- * `engines` allow the running Node.
+ * The newest releases up to `releasesUntilMillis`. Asks the registry, because `npm install NAME` can choose
+ * an older version: one from its cache, or one whose `engines` allow the running Node.
  */
 export async function newestVersions(names: readonly string[]): Promise<Versions> {
   const versions: Versions = {};
   for (const name of names) {
-    const args = ['view', `${name}@latest`, 'version', '--prefer-offline=false', '--loglevel=error'];
-    versions[name] = (await run('npm', args, repositoryRoot)).trim();
+    const options = ['--json', '--prefer-offline=false', '--loglevel=error'];
+    const json = await run('npm', ['view', name, 'dist-tags.latest', 'time', ...options], repositoryRoot);
+    const { 'dist-tags.latest': latest, time } = JSON.parse(json) as Releases;
+    const released = Object.keys(time).filter((version) => Date.parse(time[version]!) <= releasesUntilMillis);
+    versions[name] = maxSatisfying(released, `<=${latest}`)!;
   }
   return versions;
 }

@@ -1,7 +1,4 @@
-/**
- * Follows docs/start.md. The tutorial uses the default ports, and installs the latest releases of other
- * packages.
- */
+/** Follows docs/start.md. The tutorial uses the default ports, and names few versions of other packages. */
 import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -10,6 +7,7 @@ import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { readText } from '../conventions/repository.js';
 import { launchChromium } from '../integration/browsers/console-browser.js';
 import { repositoryRoot } from '../paths.js';
+import { isSearch } from '../search.js';
 import { environmentWithOnlyNode, terminalEnvironment } from './only-node.js';
 import { installMillisMax, packAll, packagesFolder } from './pack-all.js';
 import { installedNestVersions, newestVersions } from './package-versions.js';
@@ -83,9 +81,8 @@ it.for(['npm', 'pnpm'])(
     const prepare = async (environment: NodeJS.ProcessEnv) => ({
       ...(manager === 'pnpm' ? await withPnpm(environment, dirname(folder)) : environment),
       ATOLL_PACKAGES: packagesFolder,
-      // npm would take old versions from its cache, and pnpm would wait until a release is a day old.
+      // npm would take old versions from its cache.
       npm_config_prefer_offline: 'false',
-      pnpm_config_minimum_release_age: '0',
     });
     const reader = new TutorialReader({
       tutorial: manager === 'pnpm' ? forPnpm(tutorial) : tutorial,
@@ -95,7 +92,7 @@ it.for(['npm', 'pnpm'])(
     onTestFinished(() => reader.interrupt());
 
     await reader.followUpTo('// tsconfig.json');
-    await expectNewestNest(folder, manager);
+    if (isSearch) await expectNewestNest(folder, manager);
     await reader.followUpTo('LiveController');
     await reader.followUpTo('link cut');
     await voteDuringPartition(reader, browser);

@@ -9,7 +9,9 @@ const pnpmVersion = '12.31.0';
  */
 export async function withPnpm(environment: NodeJS.ProcessEnv, folder: string): Promise<NodeJS.ProcessEnv> {
   const prefix = join(folder, 'pnpm');
-  await run('npm', ['install', '--prefix', prefix, `pnpm@${pnpmVersion}`], folder, environment);
+  // This version can be newer than the date of `fixed-releases.ts`.
+  const anyDate = { ...environment, npm_config_before: undefined };
+  await run('npm', ['install', '--prefix', prefix, `pnpm@${pnpmVersion}`], folder, anyDate);
   const registry = await run('npm', ['config', 'get', 'registry', '--loglevel=error'], folder, environment);
   // pnpm changes its defaults in CI, and keeps variables of the npm that runs the tests.
   const isOfTestRun = /^(CI$|GITHUB_ACTIONS$|npm_(command|config_user_agent|lifecycle_|package_))/;

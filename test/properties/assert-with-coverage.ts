@@ -1,8 +1,9 @@
 import * as fc from 'fast-check';
 import { expect } from 'vitest';
 import { inFullSize, sized } from '../scenario-size.js';
+import { seed } from '../search.js';
 
-/** With a fixed seed, each round would have the same cases. */
+/** The short size does not require the situations. */
 const roundsMax = sized({ short: 1, full: 4 });
 
 interface Coverage<Situation extends string> {
@@ -26,7 +27,7 @@ export async function assertWithCoverage<Values, Situation extends string>(
       (situation) => met[situation] <= (typeof above === 'number' ? above : above[situation]),
     );
   for (let round = 0; round < roundsMax; round += 1) {
-    await fc.assert(property, parameters);
+    await fc.assert(property, { seed: seed + round, ...parameters });
     if (tooRare().length === 0) return;
   }
   inFullSize(() =>

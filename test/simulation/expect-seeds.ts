@@ -350,7 +350,7 @@ export async function expectSeedsToHold(first: number, count: number): Promise<v
   }
   await Promise.all(Array.from({ length: workersCount }, work));
 
-  expect(failures).toEqual([]);
+  expect(failures, failures[0]).toEqual([]);
   inFullSize(() => {
     expect(patches).toBeGreaterThanOrEqual(10_000);
     expect([...missing]).toEqual([]);

@@ -63,7 +63,7 @@ const add = (region: Region, cart: string, sku: string, quantity: number) =>
   post(region, `/carts/${cart}/lines`, undefined, { sku, quantity });
 
 /** Numbers from 0 to 1, the same for the same seed. A test that fails shows what it did. */
-function randomNumbers(seed = Date.now()): () => number {
+function randomNumbers(seed = Number(process.env.SEED ?? 1)): () => number {
   let state = seed % 2_147_483_647;
   return () => (state = (state * 48_271) % 2_147_483_647) / 2_147_483_647;
 }

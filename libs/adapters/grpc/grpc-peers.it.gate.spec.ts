@@ -20,7 +20,7 @@ import { freePort } from '@atoll/test/api/free-port.js';
 import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
-import { inFullSize } from '@atoll/test/scenario-size.js';
+import { inSearch } from '@atoll/test/search.js';
 import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
@@ -487,7 +487,7 @@ describe('two processes behind nginx, which balances each call', () => {
     const send = (): void => eu.notify('us', Buffer.of(1), 'heartbeats');
     await harness.until(() => received > 0, 'a heartbeat arrives', send);
     expect(hangingCalls).toBeGreaterThan(0);
-    inFullSize(() => expect(hangingCalls).toBe(1));
+    inSearch(() => expect(hangingCalls).toBe(1));
   });
 });
 

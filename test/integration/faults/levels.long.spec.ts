@@ -183,9 +183,7 @@ describe('levels on real regions with real delays', () => {
       await expectErrors('bounded', ['too_stale'], read('bounded;max=90ms'));
       await expectErrors('session', ['not_caught_up'], (o) => ap.read(newNote(), { session, ...o }));
       await expectErrors('causal', ['not_caught_up'], (o) => read('causal')({ session, ...o }));
-      await expectErrors('session, write', ['not_caught_up'], (o) =>
-        write(ap, newNote(), { session, ...o }),
-      );
+      await expectErrors('session, write', ['not_caught_up'], (o) => write(ap, newNote(), { session, ...o }));
       await expectErrors('acks=1', ['acks_incomplete'], acks('1'));
       await expectErrors('acks=majority', ['acks_incomplete'], acks('majority'));
       await expectErrors('acks=all', ['acks_incomplete'], (o) =>

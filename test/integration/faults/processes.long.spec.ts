@@ -5,6 +5,7 @@ import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import type { Load } from '../../histories/load.js';
 import { seeded } from '../../histories/seeded.js';
 import { sized } from '../../scenario-size.js';
+import { seed } from '../../search.js';
 import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
@@ -45,7 +46,7 @@ interface Kill {
 }
 
 /** The same number of kills of each kind in random order. One kill in three happens while a link is cut. */
-function planKills(seed: number): readonly Kill[] {
+function planKills(): readonly Kill[] {
   const random = seeded(seed);
   const pick = <T>(choices: readonly T[]): T => choices[Math.floor(random() * choices.length)] as T;
   const commands = (): number => commandsBetweenMax * (0.25 + random() * 0.75);
@@ -98,11 +99,9 @@ async function pauseBeyondLease(load: Load): Promise<void> {
 it(
   'loses no acknowledged write and applies none twice when servers are killed, and when a paused process resumes after its lease',
   async () => {
-    const seed = Number(process.env['ATOLL_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
-    log(`ATOLL_SEED=${seed}`);
     const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 24 });
     try {
-      for (const kill of planKills(seed)) await carryOut(kill, load);
+      for (const kill of planKills()) await carryOut(kill, load);
       await pauseBeyondLease(load);
       log('paused and resumed a process of us');
       await until(

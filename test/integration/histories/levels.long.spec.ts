@@ -13,12 +13,12 @@ import { recordHistories, type HistoryRequest } from '../../histories/record-his
 import { withStaleRead } from '../../histories/stale-read.js';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
+import { seed } from '../../search.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 import { sharedStack } from '../shared-stack.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
-const seed = Number(process.env['ATOLL_SEED'] ?? Math.floor(Math.random() * 1_000_000));
 
 /**
  * Recordings continue until this many operations are done. With fewer, sessions may never read what they have
@@ -104,7 +104,6 @@ describe.each([links, processes, handovers])('with $name', (scenario) => {
   const historyOf = (plan: HistoryPlan): History => histories[plans.indexOf(plan)]!;
 
   beforeAll(async () => {
-    console.log(`histories with ${name}: ATOLL_SEED=${seed}`);
     const requests = plans.map((plan) => requestOf(plan, scenario));
     const options = { harness, faults: steps, seed, millisMax: seconds * 1_000 };
     histories = await recordHistories(requests, options);

@@ -26,8 +26,10 @@ async function run(program: string, ...args: readonly string[]): Promise<string>
   return output;
 }
 
-const histories = (...args: readonly string[]): Promise<string> =>
-  run('scripts/run.mjs', 'histories', '--out', directory, '--stack', join(directory, 'stack.json'), ...args);
+function histories(...args: readonly string[]): Promise<string> {
+  const places = ['--out', directory, '--stack', join(directory, 'stack.json')];
+  return run('scripts/run.mjs', 'histories', '--seed', '1', ...places, ...args);
+}
 
 it('`run.mjs histories` writes a complete history that can be exported', async () => {
   await histories('--only', 'session', '--faults', 'none', '--operations', '400', '--clients', '8');

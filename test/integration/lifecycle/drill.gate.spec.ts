@@ -4,7 +4,8 @@ import type shop from '../../../apps/demo/tour/atoll.config.js';
 import forcedFailover from '../../../drills/forced-failover.js';
 import { guarantees } from '../../../drills/load/shop.js';
 import { build } from '../../build.js';
-import { inFullSize, sized } from '../../scenario-size.js';
+import { sized } from '../../scenario-size.js';
+import { inSearch } from '../../search.js';
 import { startAtollOnSharedKafka } from '../shared-kafka.js';
 
 const millisMax = 300_000;
@@ -12,7 +13,7 @@ const millisMax = 300_000;
 beforeAll(build, millisMax);
 
 it(
-  'three regions lose no write in the drill in which one of them dies, and in the full size fail no request',
+  'three regions lose no write in the drill in which one of them dies, and in a search fail no request',
   async () => {
     const { name, plan } = forcedFailover;
     const progress: string[] = [];
@@ -29,7 +30,7 @@ it(
     const report = await rehearse({ name, plan: sizedPlan }, atoll);
     expect(report.failures, progress.slice(-20).join('\n')).toEqual([]);
     expect(report.total.acknowledgedWrites).toBeGreaterThan(0);
-    inFullSize(() => {
+    inSearch(() => {
       expect(report.total.failedRequests, JSON.stringify(report.errors)).toBe(0);
       expect(report.total.acknowledgedWrites).toBeGreaterThan(perSecond);
     });

@@ -19,12 +19,12 @@ import { eventTopicOf } from '@atoll/engine/ports/transport.js';
 import { freePort } from '../../api/free-port.js';
 import { readText } from '../../conventions/repository.js';
 import { compiledModule } from '../../paths.js';
-import { inFullSize } from '../../scenario-size.js';
+import { inSearch } from '../../search.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from '../faults/fault-harness.js';
 import { clusterOf, moveToEnd, readTopic } from '../faults/topic-tools.js';
 import { execute, OwnDatabase } from '../own-database.js';
 import { sharedStack } from '../shared-stack.js';
-import { retryInShortSize } from '../retry-in-short-size.js';
+import { retryUnlessSearch } from '../retry-unless-search.js';
 import { startSideStack, deployments } from '../side-stack.js';
 import { until } from '../until.js';
 
@@ -47,7 +47,7 @@ async function startRegions(
   const at = (region: string) => suite.client(region);
   const addView = (region: string) => {
     const mutationId = newMutationId(region);
-    return retryInShortSize(() =>
+    return retryUnlessSearch(() =>
       at(region).change(cart, { operations: [{ field: 'views', op: 'increment', by: 1 }] }, { mutationId }),
     );
   };
@@ -277,7 +277,7 @@ it.concurrent(
     }, patient.millisMax);
     expect(out).toContain('atoll region join eu --apply');
     // A busy machine can delay the heartbeats of any link.
-    inFullSize(() => expect(out).not.toContain('partitioned'));
+    inSearch(() => expect(out).not.toContain('partitioned'));
     expect(await atoll('region', 'join', 'eu', '--apply')).toMatchObject({ code: 0 });
     await suite.ready('eu');
     await until(async () => (await atoll('status')).code === 0, patient);

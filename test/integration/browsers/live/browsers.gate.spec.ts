@@ -4,7 +4,8 @@ import { newMutationId } from '@atoll/client';
 import { startHttpNginx } from '../../../api/nginx.js';
 import { compiledModule } from '../../../paths.js';
 import { requiredProgram } from '../../../required-program.js';
-import { inFullSize, sized } from '../../../scenario-size.js';
+import { sized } from '../../../scenario-size.js';
+import { inSearch } from '../../../search.js';
 import { launchChromium } from '../console-browser.js';
 import { openFaultHarness, type FaultHarness } from '../../faults/fault-harness.js';
 import { sharedStack } from '../../shared-stack.js';
@@ -151,7 +152,7 @@ describe('browsers in two regions', () => {
     await device.context.setOffline(false);
     for (const page of [...tabs, bob]) await shows(page, { teas: 300, pending: 0, state: 'fresh' });
     // A tab retries a request that takes too long.
-    inFullSize(() => expect(sites.us.syncs.length - before).toBeLessThanOrEqual(6));
+    inSearch(() => expect(sites.us.syncs.length - before).toBeLessThanOrEqual(6));
     for (const tab of tabs) expect(await teasShown(tab)).toEqual([0, 300]);
   });
 
@@ -161,7 +162,7 @@ describe('browsers in two regions', () => {
     await regions.cut('us');
     for (const page of [ada, bob]) await shows(page, { state: 'syncing', pending: 0 });
     // The tabs have received heartbeats meanwhile: only these tell them about the partition.
-    inFullSize(() => expect(sites.us.syncs.length + sites.eu.syncs.length).toBe(idleCount));
+    inSearch(() => expect(sites.us.syncs.length + sites.eu.syncs.length).toBe(idleCount));
 
     await Promise.all([click(ada, 'Add tea', 1), click(bob, 'Add tea', 2)]);
     await shows(ada, { teas: 1, pending: 0, state: 'syncing' });
@@ -240,7 +241,7 @@ describe('browsers in two regions', () => {
       await network.send('Network.emulateNetworkConditions', {
         offline: false,
         latency: 0,
-        // The slow link tests that no timeout repeats the download. Only the full size counts these requests.
+        // The slow link tests that no timeout repeats the download. Only a search counts these requests.
         downloadThroughput: sized({ short: 500_000, full: 50_000 }),
         uploadThroughput: 50_000,
       });
@@ -264,7 +265,7 @@ describe('browsers in two regions', () => {
     ]);
     await shows(ada, { ids: tasks.map(({ id }) => id).sort(), state: 'fresh' }, 'long');
     for (const tab of tabs) await shows(tab, { teas: 1, state: 'fresh' });
-    inFullSize(() =>
+    inSearch(() =>
       expect([sites.us.streams.length - streamCount, sites.eu.syncs.length - syncCount]).toEqual([1, 1]),
     );
 

@@ -1,0 +1,3 @@
+import { testDrills } from './test-drills.js';
+
+testDrills(1);
