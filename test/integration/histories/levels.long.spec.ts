@@ -99,7 +99,7 @@ afterAll(async () => {
 });
 
 describe.each([links, processes, handovers])('with $name', (scenario) => {
-  const { name, steps, plans, seconds } = scenario;
+  const { steps, plans, seconds } = scenario;
   let histories: readonly History[];
   const historyOf = (plan: HistoryPlan): History => histories[plans.indexOf(plan)]!;
 
