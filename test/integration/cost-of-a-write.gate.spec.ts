@@ -18,11 +18,10 @@ let log: PostgresEventLog;
 let servers: MemoryApiServers;
 let atoll: AtollClient<typeof schema>;
 
-/** Writes 100 bytes. */
-const write = () =>
-  atoll
-    .session()
-    .profile.change('p1234', { field: 'about', op: 'set', value: randomBytes(75).toString('base64') });
+const randomText = (length: number): string => randomBytes(length).toString('hex').slice(0, length);
+
+const write = (id = 'p1234', valueBytes = 100) =>
+  atoll.session().profile.change(id, { field: 'about', op: 'set', value: randomText(valueBytes) });
 
 beforeAll(async () => {
   database = await ScratchDatabase.create();
@@ -54,16 +53,39 @@ it('a write of the client library to an entity in memory takes one statement', a
   );
 });
 
-it('a write of 100 bytes stores at most 470 bytes of event, and 115 of mutation record, without indexes', async () => {
+/** The bytes of the two rows that each write adds. Postgres compresses no row of this size. */
+async function storedBytes({ idBytes = 10, valueBytes = 100 }) {
+  const id = randomText(idBytes);
+  await write(id, valueBytes);
+  // A few events, chosen by their hash, also store a proof: see stored-proofs.ts.
+  const [sizes] = await execute(
+    database.url,
+    `select pg_column_size(event) - octet_length(proof) as event, pg_column_size(mutation) as mutation
+     from atoll.event join atoll.mutation using (entity_id) where entity_id = '${id}'`,
+  );
+  return sizes as { readonly event: number; readonly mutation: number };
+}
+
+it('a write stores its value once in its event, and the id of its entity once in each row', async () => {
+  const addedBytes = 200;
+  const small = await storedBytes({});
+  // Lengths and padding add a few bytes.
+  const copies = (addedToRow: number): number => Math.round(Math.abs(addedToRow) / addedBytes);
+  const copiesIn = ({ event, mutation }: typeof small) => ({
+    event: copies(event - small.event),
+    mutation: copies(mutation - small.mutation),
+  });
+  expect(copiesIn(await storedBytes({ valueBytes: 100 + addedBytes }))).toEqual({ event: 1, mutation: 0 });
+  expect(copiesIn(await storedBytes({ idBytes: 10 + addedBytes }))).toEqual({ event: 1, mutation: 1 });
+});
+
+it('a write stores its hashes and its mutation id in binary form', async () => {
   await write();
-  // A few events, chosen by their hash, also store a proof of 96 bytes: see stored-proofs.ts.
   const rows = await execute(
     database.url,
-    `select (select max(pg_column_size(event)) from atoll.event
-         where entity_type = 'profile' and proof = '') as event,
-       (select max(pg_column_size(mutation)) from atoll.mutation where entity_type = 'profile') as mutation`,
+    `select octet_length(hash) as hash, octet_length(prev) as prev, pg_column_size(id) as id, origin
+     from atoll.event join atoll.mutation using (shard, actor, seq)
+     where event.entity_id = 'p1234' order by seq desc limit 1`,
   );
-  const [sizes] = rows as readonly Readonly<Record<string, number>>[];
-  expect(sizes?.['event']).toBeLessThanOrEqual(470);
-  expect(sizes?.['mutation']).toBeLessThanOrEqual(115);
+  expect(rows).toEqual([{ hash: 256 / 8, prev: 256 / 8, id: 128 / 8, origin: 'us' }]);
 });

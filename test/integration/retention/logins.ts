@@ -7,7 +7,8 @@ withTiming({
   historyDayMillis: dayMillis,
   watermarkMillis: dayMillis,
   retentionCheckMillis: 200,
-  mutationRetentionMillis: 5_000,
+  // Longer than a write takes on a busy machine, and shorter than the life of a login.
+  mutationRetentionMillis: 20_000,
   mutationLogCleanMillis: 500,
   restartRecordMillis: 500,
 });

@@ -72,12 +72,14 @@ it(
       await until(async () => (await today()) > began, { pollMillis: 100 });
       sizes.push(await countRows(eu));
     }
-    // Without the purge, `entity` and `base_snapshot` would have a row for each login.
-    const mostOf = (table: string, from: number, to: number) =>
-      Math.max(...sizes.slice(from * historyDays, to * historyDays).map((counts) => counts[table]!));
+    // A login expires after one period of `historyDays`, and is purged after another. So no table grows
+    // after the third period. A table that is not cleaned gains at least one row per login, and the bound
+    // lies halfway between the two.
+    const mostRows = (table: string, periods: number) =>
+      Math.max(...sizes.slice(0, periods * historyDays).map((counts) => counts[table]!));
+    const laterLogins = 2 * historyDays * loginsPerDay;
     for (const table of tables)
-      expect(mostOf(table, 4, 5), table).toBeLessThanOrEqual(mostOf(table, 0, 4) + 2 * loginsPerDay);
-    expect(mostOf('entity', 4, 5)).toBeLessThan(0.8 * days * loginsPerDay);
+      expect(mostRows(table, 5) - mostRows(table, 3), table).toBeLessThan(laterLogins / 2);
 
     // One entity stays alive, and the others fall away.
     const live = clients[0]!;

@@ -13,6 +13,7 @@ import {
   typedPost,
   userId,
   viewedPost,
+  type LargePost,
 } from '@atoll/test/properties/large-posts.js';
 import { startPostWorld } from '@atoll/test/properties/post-world.js';
 import { sized } from '@atoll/test/scenario-size.js';
@@ -39,12 +40,8 @@ beforeAll(async () => {
   // `replica` is the default of Postgres. The stack has `logical`, which also logs the unchanged bytes of a
   // row.
   const walSettings = { wal_level: 'replica', fsync: 'off' };
-  // A vacuum and a checkpoint start by the clock, and add to the log. The short size has too few writes to
-  // absorb that.
-  const postgresSettings = sized<Record<string, string>>({
-    short: { ...walSettings, autovacuum: 'off', checkpoint_timeout: '1d' },
-    full: walSettings,
-  });
+  // A vacuum and a checkpoint start by the clock, and add to the log.
+  const postgresSettings = { ...walSettings, autovacuum: 'off', checkpoint_timeout: '1d' };
   stack = await startStack({ regions: ['us'], portBase: 0, latency: 'none', external, postgresSettings });
   sql = new pg.Client({ connectionString: stack.region('us').postgresUrl });
   await sql.connect();
@@ -54,7 +51,8 @@ afterAll(async () => {
   await sql?.end();
   await stack?.stop();
 });
-beforeEach(async () => {
+
+async function createTables(): Promise<void> {
   log = await openPostgresEventLog({
     url: stack.region('us').postgresUrl,
     region: 'us',
@@ -64,11 +62,15 @@ beforeEach(async () => {
   await log.createTypeViews([postType]);
   await build(log, index);
   writer = await Writer.of(log);
-});
-afterEach(async () => {
+}
+
+async function dropTables(): Promise<void> {
   await log.close();
   await sql.query('drop schema atoll, atoll_data cascade');
-});
+}
+
+beforeEach(createTables);
+afterEach(dropTables);
 
 const selectOne = async (text: string): Promise<unknown> =>
   (await sql.query({ text, rowMode: 'array' })).rows[0]?.[0];
@@ -117,38 +119,60 @@ async function start(options: Partial<MemoryWorldOptions> = {}) {
 /** The short size ends before the first checkpoint. */
 const writeCount = sized({ short: 100, full: 1_000 });
 
+/** The average bytes of write-ahead log for a small write to the post. Also checks what Postgres has then. */
+async function walBytesPerWrite(post: LargePost): Promise<number> {
+  const { world, fill, write, flush, row } = await start();
+  await fill('a', post);
+  await flush();
+  let bytes = 0;
+  for (let count = 0; count < writeCount; count += 1) {
+    await write('a', post.next());
+    await world.clock.advance(50);
+    bytes += await flush();
+  }
+  await write('a', moveToNews);
+  await flush();
+  expect(await log.verification.entityRows('post', '', page)).toEqual([row()]);
+  const stored = JSON.parse(row().value!) as JsonObject;
+  expect(await selectOne('select value from atoll.entity_view')).toEqual(stored);
+  const viewed = (await selectOne('select value from atoll_data.post')) as JsonObject;
+  expect(byKeys(postType, viewed)).toEqual(expect.objectContaining(stored));
+  expect(await pagesOf(log, { index, where: ['news'] })).toEqual([['a']]);
+  return bytes / writeCount;
+}
+
+// A row is written whole when its growing patches add up to its size (large-row.ts). So the cost of a write
+// grows at most with the square root of the size, here by 3.2. Without patches, it would grow by 10.
 test.each([
-  ['an increment beside 10 likes', 2.7, () => viewedPost(10)],
-  ['an increment beside 10,000 likes', 4, () => viewedPost(10_000)],
-  ['a like beside 10,000 likes', 22, () => likedPost(10_000)],
-  ['a change of one key of 10,000', 18, () => postWithKeys(10_000)],
-  ['a keystroke in 20 KB', 4, () => typedPost(20_000)],
-  ['a keystroke in 200 KB', 8, () => typedPost(200_000)],
+  ['an increment beside likes', viewedPost, 1_000],
+  ['a like', likedPost, 1_000],
+  ['a change of one key', postWithKeys, 1_000],
+  ['a keystroke', typedPost, 20_000],
 ])(
-  '%s writes at most %d KB of write-ahead log',
-  async (_, kilobytesMax, makePost) => {
-    const { world, fill, write, flush, row } = await start();
-    const post = makePost();
-    await fill('a', post);
-    await flush();
-    let bytes = 0;
-    for (let count = 0; count < writeCount; count += 1) {
-      await write('a', post.next());
-      await world.clock.advance(50);
-      bytes += await flush();
-    }
-    expect(bytes / writeCount).toBeLessThanOrEqual(1_000 * kilobytesMax);
-    await write('a', moveToNews);
-    await flush();
-    expect(await log.verification.entityRows('post', '', page)).toEqual([row()]);
-    const stored = JSON.parse(row().value!) as JsonObject;
-    expect(await selectOne('select value from atoll.entity_view')).toEqual(stored);
-    const viewed = (await selectOne('select value from atoll_data.post')) as JsonObject;
-    expect(byKeys(postType, viewed)).toEqual(expect.objectContaining(stored));
-    expect(await pagesOf(log, { index, where: ['news'] })).toEqual([['a']]);
+  '%s writes less than 5 times the write-ahead log in a post of 10 times the size',
+  async (_, makePost, size) => {
+    const small = await walBytesPerWrite(makePost(size));
+    await dropTables();
+    await createTables();
+    const large = await walBytesPerWrite(makePost(10 * size));
+    expect(large / small, `${large} and ${small} bytes per write`).toBeLessThan(5);
   },
   180_000,
 );
+
+// Each row and each index entry adds to the log of a write. `four-processes.long.spec.ts` counts the rows.
+test('an event and a mutation id each get two index entries', async () => {
+  const { rows } = await sql.query(
+    `select relname as name from pg_index join pg_class on pg_class.oid = indexrelid
+     where indrelid in ('atoll.event'::regclass, 'atoll.mutation'::regclass) and indpred is null order by 1`,
+  );
+  expect(rows.map(({ name }) => name)).toEqual([
+    'event_entity',
+    'event_pkey',
+    'mutation_created',
+    'mutation_pkey',
+  ]);
+});
 
 const marker = userId(7);
 
