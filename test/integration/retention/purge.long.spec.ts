@@ -78,7 +78,9 @@ it(
     const mostRows = (table: string, periods: number) =>
       Math.max(...sizes.slice(0, periods * historyDays).map((counts) => counts[table]!));
     const laterLogins = 2 * historyDays * loginsPerDay;
-    for (const table of tables)
+    // Mutation ids expire by the clock, so their number follows the speed of the machine. The next step
+    // checks that they are deleted.
+    for (const table of tables.filter((name) => name !== 'mutation'))
       expect(mostRows(table, 5) - mostRows(table, 3), table).toBeLessThan(laterLogins / 2);
 
     // One entity stays alive, and the others fall away.
