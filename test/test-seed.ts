@@ -1,11 +1,12 @@
 /**
  * The random numbers of regions and clients in memory: election timeouts, pauses between retries, and the
- * mutation ids that regions create. `ATOLL_SEED` chooses other numbers.
+ * mutation ids that regions create. A search or `ATOLL_SEED` chooses other numbers.
  */
 import type { Random } from '@atoll/engine/ports/record-auth.js';
+import { seed } from './search.js';
 import { SeededRandom } from './simulation/harness/seeded-random.js';
 
-const given = process.env.ATOLL_SEED ?? '1';
+const given = process.env.ATOLL_SEED ?? String(seed);
 if (!/^\d{1,15}$/.test(given)) throw new Error(`ATOLL_SEED: expected a whole number, got "${given}"`);
 
 /** `report-seed.ts` prints the seed, and resets `isUsed` for each test file. */

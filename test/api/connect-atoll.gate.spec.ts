@@ -16,6 +16,7 @@ import { ManualClock } from '../simulation/harness/manual-clock.js';
 import { MemoryApiServers } from './memory-api-servers.js';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
+import { seededRandom } from '../test-seed.js';
 
 type Shop = typeof apiSchema;
 
@@ -334,7 +335,10 @@ describe('a client of several regions', () => {
 
   it('does not lengthen the wait of a slow call beyond its deadline', async () => {
     const [connectMillis, timeoutMillis] = [300, 15_000];
-    const clock = Object.assign(new ManualClock(), { fraction: Math.random, afterTurn: setImmediate });
+    const clock = Object.assign(new ManualClock(), {
+      fraction: seededRandom('client').fraction,
+      afterTurn: setImmediate,
+    });
     const atoll = client('eu', { connectMillis, timeoutMillis, clock });
     slowDownReads(atoll, 60_000);
     let failure: unknown;

@@ -18,6 +18,7 @@ import { like } from './example-data.js';
 import { secretRecordId, uniqueAccounts } from './example-requests.js';
 import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
 import schema from './schema.js';
+import { seededRandom } from '../test-seed.js';
 
 useFastClock();
 
@@ -67,7 +68,7 @@ function openTab(service: LiveService, { store, sync }: Pick<Environment, 'store
       const timer = millis >= 10_000 ? undefined : setTimeout(callback, millis / 20);
       return () => clearTimeout(timer);
     },
-    random: Math.random,
+    random: seededRandom('client').fraction,
     report: () => undefined,
   };
   const live = createLive<typeof schema>(environment, caller.user);

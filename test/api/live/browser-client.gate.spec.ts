@@ -20,6 +20,7 @@ import { useTwoRegions } from '../two-regions.js';
 import { like, liveSchema, type LiveSchema } from './live-schema.js';
 import { createSideStorage } from './memory-environment.js';
 import { startBrowserService } from './browser-service.js';
+import { seededRandom } from '../../test-seed.js';
 
 const { servers, doors, client, regionOf, everywhere } = useTwoRegions(liveSchema);
 /** A slow response on a busy machine must not cause a failover. */
@@ -124,7 +125,7 @@ function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
             millis >= 10_000 && millis % 10_000 === 0 ? undefined : setTimeout(callback, millis / 20);
           return () => clearTimeout(timer);
         },
-        random: Math.random,
+        random: seededRandom('client').fraction,
         report: (error) => errors.push(error),
       };
       const live = createLive<LiveSchema>(environment, 'ada');

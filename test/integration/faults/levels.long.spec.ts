@@ -90,7 +90,7 @@ async function newNoteOwnedBy(index: number, newEntity = newNote): Promise<Entit
 }
 
 /**
- * Expects one of the error codes for each maximum wait. `libs/engine/region/latency.spec.ts` checks with a
+ * Expects one of the error codes for each maximum wait. `libs/engine/region/latency.gate.spec.ts` checks with a
  * simulated clock how soon the errors come.
  */
 async function expectErrors(
