@@ -1,6 +1,6 @@
 /**
- * The ids of a request's steps after a failure, in a repeat, and inside other steps. `retries.gate.spec.ts` says
- * why they never change, and has the requests in which nothing fails.
+ * The ids of a request's steps after a failure, in a repeat, and inside other steps. `retries.gate.spec.ts`
+ * says why they never change, and has the requests in which nothing fails.
  *
  * Only add handlers, at the end: the fixtures of all versions are compared with their results.
  */

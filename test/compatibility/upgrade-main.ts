@@ -1,8 +1,8 @@
 /**
- * `node scripts/run.mjs test:upgrade [REF] [--rate N] [--since FIRST]`: starts regions of the released commit,
- * or of REF. Under a load of N requests per second, it upgrades a region, rolls it back, upgrades all regions,
- * and makes the switch. With `--since`, the commit FIRST creates the databases, and the upgrade from it is
- * left without its switch.
+ * `node scripts/run.mjs test:upgrade [REF] [--rate N] [--since FIRST]`: starts regions of the released
+ * commit, or of REF. Under a load of N requests per second, it upgrades a region, rolls it back, upgrades all
+ * regions, and makes the switch. With `--since`, the commit FIRST creates the databases, and the upgrade from
+ * it is left without its switch.
  */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';

@@ -44,8 +44,8 @@ export function unfinishedOperations(all: readonly Topology[]): readonly Unfinis
 }
 
 /**
- * Completes one region's view of an upgrade with the version that each region states for itself. A region that
- * is cut off does not know that the others have switched, and they do not know that it has not.
+ * Completes one region's view of an upgrade with the version that each region states for itself. A region
+ * that is cut off does not know that the others have switched, and they do not know that it has not.
  */
 function withStatedVersions(upgrade: UnfinishedOperation, all: readonly Topology[]): UnfinishedOperation {
   const version = Number(upgrade.subject.split(' ').at(-1));

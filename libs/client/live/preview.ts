@@ -1,6 +1,7 @@
 /**
  * The effect of a change on a value, without the state of a merge policy. A new change has seen the whole
- * value, so nothing is concurrent with it. `preview.property.gate.spec.ts` compares this file with the engine.
+ * value, so nothing is concurrent with it. `preview.property.gate.spec.ts` compares this file with the
+ * engine.
  */
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { propertyOf } from '@atoll/core/encoding/json.js';

@@ -95,8 +95,8 @@ export class ProtocolSwitch {
     if (other.version < oldest || other.inUse > version) return;
     const common = Math.max(other.inUse, oldest);
     if (common < version) await log.protocol.lowerTo(common);
-    // The other region may not have finished the upgrade before this one. This build writes `oldest` at least,
-    // so that rollback is over. It records the switch, and the other region follows.
+    // The other region may not have finished the upgrade before this one. This build writes `oldest` at
+    // least, so that rollback is over. It records the switch, and the other region follows.
     if (other.isSwitched || other.inUse < oldest) await this.switchTo(common);
   }
 

@@ -90,8 +90,8 @@ async function newNoteOwnedBy(index: number, newEntity = newNote): Promise<Entit
 }
 
 /**
- * Expects one of the error codes for each maximum wait. `libs/engine/region/latency.gate.spec.ts` checks with a
- * simulated clock how soon the errors come.
+ * Expects one of the error codes for each maximum wait. `libs/engine/region/latency.gate.spec.ts` checks with
+ * a simulated clock how soon the errors come.
  */
 async function expectErrors(
   name: string,

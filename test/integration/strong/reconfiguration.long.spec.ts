@@ -79,8 +79,8 @@ function idsInShard(shard: number, count: number): readonly string[] {
   return ids;
 }
 
-// `libs/engine/region/latency.gate.spec.ts` limits the pause of a planned handover with a simulated clock, and
-// `drills/planned-switch-over.ts` measures it.
+// `libs/engine/region/latency.gate.spec.ts` limits the pause of a planned handover with a simulated clock,
+// and `drills/planned-switch-over.ts` measures it.
 it('continues to write after planned and forced handovers, and discards no acknowledged write', async () => {
   const shard = 3;
   const ids = idsInShard(shard, 40);
