@@ -52,6 +52,7 @@ export const commandParts = {
     'libs/client/',
   ],
   upgrade: ['node', 'scripts/run.mjs', 'test:upgrade'],
+  'upgrade-since-first': ['node', 'scripts/run.mjs', 'test:upgrade', '--since', 'a5923f20'],
   // It needs cgroup v1, which the machines of the nightly job do not have.
   kubernetes: ['node', 'scripts/run.mjs', 'test:kubernetes'],
 };

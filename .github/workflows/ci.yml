@@ -131,6 +131,7 @@ jobs:
           - npm run test:long -- mutants
           - npm run test:long -- shared-requests
           - npm run test:long -- upgrade
+          - npm run test:long -- upgrade-since-first
           # Searches
           - npm run test:search -- in-memory
           - npm run test:search -- adapters

@@ -1,5 +1,12 @@
 import type { BatchResult, DryRunResult, FeedQuery } from '@atoll/api/types.js';
-import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
+import {
+  isAdminCall,
+  noteOfInterruption,
+  bodyOf,
+  errorOf,
+  type ApiCall,
+  type CallOptions,
+} from './api-call.js';
 import { AtollError, clientClosed, isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import { withCallQueue, type QueuedConnection } from './http/call-queue.js';
@@ -178,11 +185,9 @@ export function connectRegion(
     (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
   const respond = async (one: ApiCall): Promise<unknown> => {
     const attemptsMax = isRetried(one) ? processAttemptsMax : 1;
-    const isOfOperator = attemptsMax > 1 || isAdminCall(one);
-    const body = bodyOf(
-      await (isOfOperator ? untilProcessResponds(one, call, attemptsMax) : call(one)),
-      name,
-    );
+    const response =
+      isRetried(one) || isAdminCall(one) ? untilProcessResponds(one, call, attemptsMax) : call(one);
+    const body = bodyOf(await response, name);
     if (hasDeniedChange(one, body)) renewToken(network, token);
     return body;
   };
@@ -244,10 +249,6 @@ function isIdempotentAdminCall(call: ApiCall): boolean {
   return call.path === '/v1/admin/erase' ? 'idempotency-key' in call.headers : isAdminCall(call);
 }
 
-function isAdminCall({ path }: ApiCall): boolean {
-  return path.startsWith('/v1/admin/');
-}
-
 /**
  * This many attempts are enough to reach a process that runs, if a load balancer chooses at random and half
  * of the processes are down.
@@ -281,8 +282,7 @@ async function untilProcessResponds(
         Object.assign(error, { wasSent });
       }
       // A refused connection or a rejection of the retry says nothing about an earlier attempt.
-      if (wasSent && mayChange(call) && error instanceof AtollError)
-        error.message += '. The command may have been executed: check its result before you continue';
+      if (wasSent && error instanceof AtollError) error.message += noteOfInterruption(call);
       throw error;
     }
   }
@@ -296,8 +296,4 @@ function isInterrupted(error: NoResponse): boolean {
     code === 'ECONNRESET' ||
     isBadGateway(error)
   );
-}
-
-function mayChange({ method, body }: ApiCall): boolean {
-  return method !== 'GET' && (body as { readonly dryRun?: boolean } | undefined)?.dryRun !== true;
 }

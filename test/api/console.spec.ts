@@ -127,6 +127,27 @@ describe('the console', () => {
     });
   });
 
+  it('says that an interrupted admin command may have been executed', async () => {
+    const stopping = createServer((socket) => socket.once('data', () => socket.destroy()));
+    await once(stopping.listen(0, '127.0.0.1'), 'listening');
+    const url = `http://127.0.0.1:${(stopping.address() as AddressInfo).port}`;
+    const partial = await serveConsole({ port: 0, regions: [{ region: 'ap', url }] });
+    try {
+      const command = {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: '{"dryRun":false}',
+      };
+      const response = await fetch(`${partial.url}/api/regions/ap/v1/admin/upgrade/finish`, command);
+      expect(await response.json()).toMatchObject({
+        detail: expect.stringContaining('may have been executed'),
+      });
+    } finally {
+      await partial.close();
+      stopping.close();
+    }
+  });
+
   it('ends a request to a region that accepts connections and does not respond', async () => {
     const silent = createServer().listen(0, '127.0.0.1');
     await once(silent, 'listening');

@@ -60,13 +60,15 @@ it('says that the command may have been executed if the region stops after it ha
 
 it('shows the version of each region if one is cut off just after the switch', async () => {
   servers.cut();
+  const upgrade = async () => /The upgrade.*\n((?: .*\n)*)/.exec((await atoll('status')).out)?.[1];
+  await expect.poll(upgrade).toMatch(/not done in: eu, us\n.*reach each other.*to undo it/s);
   await servers.at('us').process.log.protocol.switchTo(3);
   await expect.poll(writingNewForms).toEqual(['us']);
-  const upgrade = async () => /The upgrade.*\n((?: .*\n)*)/.exec((await atoll('status')).out)?.[1];
   await expect.poll(upgrade).toBe(`  done in: us
   not done in: eu
   to finish it:
-    1. let eu reach us, and wait
+    1. let all regions reach each other
+    2. switch all regions to the new protocol version: atoll upgrade finish --apply
   it cannot be undone
 `);
   servers.databases.get('us')!.protocol = { inUse: 2, isSwitched: false };

@@ -167,7 +167,7 @@ it('reports the same problems as a region that runs', async () => {
   await expect.poll(() => logged).toEqual(expect.arrayContaining(problems.map(({ found }) => found)));
 });
 
-it('fails for a listener without TLS beyond loopback, and advises the variable that version 0.1 ignores', async () => {
+it('fails for a listener without TLS beyond loopback, and names the setting that accepts it', async () => {
   const tokens = [{ token: 'a-token-of-enough-characters', role: 'read', name: 'a' }];
   const report = await doctor(await fileOf('eu', { tls: undefined, http: '0.0.0.0:0', tokens }));
   expect(report.code).toBe(1);

@@ -9,10 +9,14 @@ import { searchSeconds } from '../search.js';
 /** The time of the last change of our dependencies. All the versions that they name existed then. */
 function lastUpdateMillis(): number {
   const git = (...args: string[]): string =>
-    execFileSync('git', [...args, '--', 'package-lock.json', 'examples/*/package.json'], {
-      cwd: repositoryRoot,
-      encoding: 'utf8',
-    });
+    execFileSync(
+      'git',
+      ['-c', 'safe.directory=*', ...args, '--', 'package-lock.json', 'examples/*/package.json'],
+      {
+        cwd: repositoryRoot,
+        encoding: 'utf8',
+      },
+    );
   const isCommitted = git('status', '--porcelain') === '';
   return isCommitted ? 1_000 * Number(git('log', '-1', '--format=%ct')) : Date.now();
 }

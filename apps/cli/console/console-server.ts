@@ -9,14 +9,14 @@ import { WebSocketServer, type WebSocket } from 'ws';
 import { joinHeader, parseMaxWait } from '@atoll/api/header-values.js';
 import { bodyBytesMax } from '@atoll/api/limits.js';
 import type { EntityRef } from '@atoll/api/types.js';
-import { AtollError } from '@atoll/client';
+import { AtollError, NoResponse } from '@atoll/client';
 import {
   createRegionClient,
   type ExpectedDeployment,
   type RegionClient,
   type RegionClientOptions,
 } from '@atoll/client/admin';
-import { connectAny, type HttpCall } from '@atoll/client/internal';
+import { connectAny, isAdminCall, noteOfInterruption, type HttpCall } from '@atoll/client/internal';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { findForeignOrigin, hasKey } from './check-request.js';
@@ -273,9 +273,10 @@ class ConsoleRequests {
     }
     const body = await readBody(request);
     const waitMillis = parseMaxWait(joinHeader(request.headers['atoll-max-wait']) ?? '') ?? 0;
+    const method = request.method as HttpCall['method'];
     try {
       const found = await connection.call({
-        method: request.method as HttpCall['method'],
+        method,
         path,
         headers: choose(request.headers, requestHeaders),
         ...(body === undefined ? {} : { body }),
@@ -284,7 +285,9 @@ class ConsoleRequests {
       response.writeHead(found.status, choose(found.headers, responseHeaders)).end(found.text);
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;
-      throw new ConsoleRejection(502, error.code, error.message);
+      const isInterrupted = error instanceof NoResponse && error.wasSent && isAdminCall({ path });
+      const note = isInterrupted ? noteOfInterruption({ method, path, body }) : '';
+      throw new ConsoleRejection(502, error.code, error.message + note);
     }
   }
 

@@ -7,6 +7,9 @@ type UnfinishedOperationResponse = ResponseOf<'GetTopology'>['operations'][numbe
 type Texts = Pick<UnfinishedOperationResponse, 'summary' | 'effect'>;
 type Step = UnfinishedOperationResponse['forward'][number];
 
+const awaitedFixes =
+  awaitedCorrections.length > 0 ? ` Fixes that wait for the switch: ${awaitedCorrections.join('; ')}.` : '';
+
 const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: string) => Texts>> = {
   'remove-region': (region) => ({
     summary: `The removal of ${region} has not finished`,
@@ -38,7 +41,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   upgrade: (version) => ({
     summary: `The upgrade to ${version} has not finished`,
-    effect: `Until its switch, a region writes only what the previous version of Atoll can read. Fixes that wait for the switch: ${awaitedCorrections.join('; ') || 'none'}.`,
+    effect: `Until its switch, a region writes only what the previous version of Atoll can read.${awaitedFixes}`,
   }),
 };
 

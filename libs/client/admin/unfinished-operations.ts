@@ -54,10 +54,17 @@ function withStatedVersions(upgrade: UnfinishedOperation, all: readonly Topology
   const pendingIn = [...new Set([...upgrade.pendingIn, ...namesOf(all)])]
     .filter((region) => !doneIn.includes(region))
     .sort();
-  if (upgrade.doneIn.length > 0 || doneIn.length === 0) return { ...upgrade, doneIn, pendingIn };
-  const connect = byHand('resolve', `let ${pendingIn.join(', ')} reach ${doneIn.join(' or ')}, and wait`);
-  const replace = upgrade.forward.filter(({ action }) => action === 'upgrade');
-  return { ...upgrade, doneIn, pendingIn, forward: [...replace, connect], back: [] };
+  const notAsked = new Set(all.flatMap(({ regions }) => regions));
+  for (const { region } of all) notAsked.delete(region);
+  // A region that the reporting one cannot reach is only cut off if it has responded here.
+  const others = upgrade.forward.filter(({ action }) => action !== 'start');
+  const isCutOff = upgrade.forward.length - others.length > notAsked.size;
+  const forward = isCutOff
+    ? [byHand('resolve', 'let all regions reach each other'), ...others]
+    : upgrade.forward;
+  const rollBack = byHand('roll-back', 'install the previous version in all regions');
+  const back = doneIn.length > 0 ? [] : notAsked.size === 0 ? [rollBack] : upgrade.back;
+  return { ...upgrade, doneIn, pendingIn, forward, back };
 }
 
 /**

@@ -47,6 +47,7 @@ export interface ProtocolSwitchParts {
 const requestMillisMax = 2_000;
 const pollMillis = 250;
 
+/** Version 0.1 states no protocol. Its region must still prevent the switch. */
 const ofFirstVersion: RegionProtocol = { inUse: 1, isSwitched: false, version: 1, hasOlderProcess: false };
 
 export function upgradeProgress(
@@ -95,8 +96,8 @@ export class ProtocolSwitch {
     if (other.version < oldest || other.inUse > version) return;
     const common = Math.max(other.inUse, oldest);
     if (common < version) await log.protocol.lowerTo(common);
-    // The other region may not have finished the upgrade before this one. This build writes `oldest` at
-    // least, so that rollback is over. It records the switch, and the other region follows.
+    // The other region may not have switched to `oldest`, which this build already writes. Record that switch
+    // here, and the other region follows.
     if (other.isSwitched || other.inUse < oldest) await this.switchTo(common);
   }
 
