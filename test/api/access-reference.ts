@@ -22,7 +22,7 @@ This page groups the operations by the [roles](settings.md#roles) that may call 
 
 A token with \`types\` also needs the [permission](../operating/access.md#permissions-per-type) at the start of the line. "Per item" means that the request succeeds, and only the items of other types are rejected or omitted.
 
-<!-- Generated from the responses of a running server by test/api/access-reference.spec.ts. \`vitest -u\` updates it. -->
+<!-- Generated from the responses of a running server by test/api/access-reference.gate.spec.ts. \`vitest -u\` updates it. -->
 `;
 
 const peersIntro = `## Regions and their processes

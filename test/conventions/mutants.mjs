@@ -858,7 +858,7 @@ export const mutants = [
     file: 'libs/engine/replication/receiver.ts',
     find: ': expected !== hash) {',
     replace: ": expected === '') {",
-    spec: 'libs/engine/anti-entropy/relayed-events.spec.ts',
+    spec: 'libs/engine/anti-entropy/relayed-events.gate.spec.ts',
     test: 'are rejected if that region has changed one of them',
   },
   {
@@ -1498,7 +1498,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/database-guard.ts',
     find: '!this.removers().has(region)',
     replace: 'this.removers().size < 2',
-    spec: 'libs/engine/lifecycle/removed-region.spec.ts',
+    spec: 'libs/engine/lifecycle/removed-region.gate.spec.ts',
     test: 'while the Postgres of another region is gone',
   },
   {
@@ -1507,7 +1507,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/ask-about-databases.ts',
     find: 'if (removed.has(region)) return true;',
     replace: 'if (removed.has(region)) return false;',
-    spec: 'libs/engine/lifecycle/removed-region.spec.ts',
+    spec: 'libs/engine/lifecycle/removed-region.gate.spec.ts',
     test: 'also after a restart',
   },
   {
@@ -1516,7 +1516,7 @@ export const mutants = [
     file: 'libs/engine/lifecycle/ask-about-databases.ts',
     find: 'isJoining === true || !ended.has(actor)',
     replace: 'isJoining === true && !ended.has(actor)',
-    spec: 'libs/engine/lifecycle/removed-region.spec.ts',
+    spec: 'libs/engine/lifecycle/removed-region.gate.spec.ts',
     test: 'an old backup brings its removal back',
   },
   {
@@ -1669,7 +1669,7 @@ export const mutants = [
     file: 'libs/engine/batch/create-events.ts',
     find: 'if (!isClockTrusted)',
     replace: 'if (!isClockTrusted && nowMillis < 0)',
-    spec: 'libs/engine/executor/clock-guard.spec.ts',
+    spec: 'libs/engine/executor/clock-guard.gate.spec.ts',
     test: 'rejects writes until the clock is correct again',
   },
   {
@@ -2608,7 +2608,7 @@ export const mutants = [
     file: 'libs/engine/retention/watermarks.ts',
     find: 'newest && this.peerTracker.awaitsRestartRecord(state.shard)',
     replace: 'false',
-    spec: 'libs/engine/retention/restart-records.spec.ts',
+    spec: 'libs/engine/retention/restart-records.gate.spec.ts',
     test: 'however old the history is',
   },
   {
@@ -2617,7 +2617,7 @@ export const mutants = [
     file: 'libs/engine/retention/mutation-log-cleaner.ts',
     find: '!peerTracker.awaitsRestartRecord(shard)',
     replace: 'shard >= 0',
-    spec: 'libs/engine/retention/restart-records.spec.ts',
+    spec: 'libs/engine/retention/restart-records.gate.spec.ts',
     test: 'however old the record of its command is',
   },
   {
@@ -2626,7 +2626,7 @@ export const mutants = [
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
     find: 'if (heartbeat.number !== cursorResponseNumber)\n      this.parts.peerTracker.noteForStability(',
     replace: 'this.parts.peerTracker.noteForStability(',
-    spec: 'libs/engine/retention/restart-records.spec.ts',
+    spec: 'libs/engine/retention/restart-records.gate.spec.ts',
     test: 'also during quorum reads',
   },
   {
@@ -2635,7 +2635,7 @@ export const mutants = [
     file: 'libs/engine/retention/restart-records.ts',
     find: 'void this.write(state.shard);',
     replace: 'state.restartSeq = undefined;',
-    spec: 'libs/engine/retention/restart-records.spec.ts',
+    spec: 'libs/engine/retention/restart-records.gate.spec.ts',
     test: 'is reported as a fork after the restart record',
   },
   {
@@ -2644,7 +2644,7 @@ export const mutants = [
     file: 'libs/engine/retention/restart-records.ts',
     find: 'this.parts.peerTracker.findNonReportingRegion(state) !== undefined',
     replace: 'false',
-    spec: 'libs/engine/retention/restart-records.spec.ts',
+    spec: 'libs/engine/retention/restart-records.gate.spec.ts',
     test: 'waits for a silent region',
   },
   {
