@@ -15,7 +15,7 @@ export { idleMillisMax } from './http/http-connection.js';
 export { ConnectionFailed } from './routing/process-failed.js';
 export { sharing } from './http/call-lane.js';
 export { buildSharedRequest, encodeSharedCall } from './http/shared-request.js';
-export { buildCall, type ApiCall } from './api-call.js';
+export { buildCall, isAdminCall, noteOfInterruption, type ApiCall } from './api-call.js';
 export { createLive } from './live/create-live.js';
 export {
   createMemoryStore,
@@ -66,4 +66,3 @@ export { definitionOf } from '@atoll/core/policies/definition-of.js';
 export { formatsOf } from '@atoll/core/policies/scalar-type.js';
 export type { ValueKind } from '@atoll/core/policies/policy-definition.js';
 export { equivalentOperation, innermost } from '@atoll/core/policies/resolve-operation.js';
-export { isAdminCall, noteOfInterruption } from './api-call.js';
