@@ -461,7 +461,7 @@ describe.each([
   });
 });
 
-it('a deploy shows while the releases do not work together', async () => {
+it('a deploy shows the region with the lower version while the releases do not work together', async () => {
   const protocols = new Map([['us', { version: 101, oldest: 100 }]]);
   const world = await started({ protocols });
   await world.clock.advance(2_000);
@@ -469,7 +469,7 @@ it('a deploy shows while the releases do not work together', async () => {
     subject,
     ...pendingIn,
   ]);
-  expect(differences).toEqual([['the protocol version', 'ap', 'us']]);
+  expect(differences).toEqual([['the protocol version', 'ap']]);
 });
 
 it('does not wait for a removed region in a further removal because an empty database does not know the first one', async () => {
