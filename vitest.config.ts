@@ -110,6 +110,10 @@ function project(
   };
 }
 
+// Node 26 sometimes spins for ever in `CleanupHandles` after the last test. `process.exit` skips that
+// teardown. Vitest loads this file once per project, and one listener is enough.
+process.off('beforeExit', process.exit).once('beforeExit', process.exit);
+
 export default defineConfig({
   ...shared,
   plugins: nestFolder ? [nestFrom(nestFolder)] : [],

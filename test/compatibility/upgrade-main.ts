@@ -24,6 +24,7 @@ import {
 import { messageOf } from '@atoll/core/errors.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/system/directories.js';
 import { startRegions, type ServerRegions } from '@atoll/devstack/regions/start-regions.js';
+import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { rehearse, type DrillReport, type Operation } from '@atoll/testing';
 import { until } from '../integration/until.js';
 import { buildCommit, releasedCommit } from './earlier-build.js';
@@ -234,4 +235,5 @@ const failures = await upgradeFrom(ref, values.since, perSecond, directory).catc
 await rm(directory, { recursive: true });
 for (const failure of failures) say(failure);
 say(`the upgrade from ${ref} has ${failures.length === 0 ? 'passed' : 'failed'}`);
-process.exitCode = failures.length === 0 ? 0 : 1;
+// Node 26 sometimes spins for ever in `CleanupHandles` when it ends. An explicit exit skips that teardown.
+await exitWhenWritten(failures.length === 0 ? 0 : 1);
