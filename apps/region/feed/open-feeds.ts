@@ -28,7 +28,7 @@ export class OpenFeeds implements OnModuleDestroy {
 
   /**
    * The next notification is read only after `deliver` resolves, so that a slow client does not fill the
-   * memory. The feed ends with its token, and without an error: the client resumes it with its next token.
+   * memory. The feed ends with its token, and the client resumes it with its next token.
    *
    * @throws OperatingError permission_denied, unknown_type, overloaded
    */

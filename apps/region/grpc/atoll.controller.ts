@@ -97,11 +97,17 @@ export class AtollGrpcController implements OnModuleInit {
         );
         subscriber.add(() => feed.stop());
         subscriber.add(failWhenStalled(feed, fail));
-        feed.started.then(
-          () => call.sendMetadata(responseMetadata(this.identity.region, requestId)),
-          () => undefined,
-        );
-        feed.ended.then(() => subscriber.complete(), fail);
+        const sendStart = (position: string): void => {
+          const metadata = responseMetadata(this.identity.region, requestId);
+          // A client that loses the connection before the first change resumes from here.
+          metadata.set('atoll-position', position);
+          call.sendMetadata(metadata);
+        };
+        feed.started.then(sendStart, () => undefined);
+        // With the status OK, the loop of a client would end silently at each deploy.
+        const detail =
+          'The process is stopping, or the access token is no longer valid. Resume the feed at its last position.';
+        feed.ended.then(() => fail(new OperatingError('unavailable', detail)), fail);
       } catch (thrown) {
         fail(thrown);
       }

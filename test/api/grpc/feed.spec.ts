@@ -1,5 +1,11 @@
 import { once } from 'node:events';
-import { credentials, loadPackageDefinition, status, type ClientReadableStream } from '@grpc/grpc-js';
+import {
+  credentials,
+  loadPackageDefinition,
+  status,
+  type ClientReadableStream,
+  type Metadata,
+} from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
@@ -71,6 +77,18 @@ it('a client with default limits receives the changes after those of an entity t
     { id: 'large', valueOmitted: true, valueJson: '', changedFields: ['photos'] },
     { id: 'other', valueOmitted: false, valueJson: '{"photos":{"small":"x"}}' },
   ]);
+});
+
+it('ends with UNAVAILABLE at a deploy, and resumes at its start position without a gap', async () => {
+  const stream = client.followChanges({ type: 'album' }).resume();
+  const [metadata] = (await once(stream, 'metadata')) as [Metadata];
+  const ended = once(stream, 'end').catch((error: unknown) => error);
+  apiServers.at('us').feeds.stopAll();
+  expect(await ended).toMatchObject({ code: status.UNAVAILABLE });
+  await addPhoto('between', 'small', 1);
+  const resumed = client.followChanges({ type: 'album', after: metadata.get('atoll-position')[0] });
+  expect(await once(resumed, 'data')).toMatchObject([{ id: 'between' }]);
+  resumed.on('error', () => undefined).cancel();
 });
 
 it('ends the feed of a process that has lost its database', async () => {
