@@ -184,7 +184,9 @@ groups:
         expr: >-
           atoll_ready == 0
           unless on (job) ALERTS{alertstate="firing", alertname="AtollWritesFailed"}
-          unless on (job) label_replace(ALERTS{alertstate="firing", alertname="AtollRegionSilent"}, "job", "$1", "from", "(.+)")
+          unless on (job) label_replace(
+            max by (from) (ALERTS{alertstate="firing", alertname="AtollRegionSilent"}), "job", "$1", "from", "(.+)"
+          )
         for: 2m
         labels: { severity: critical }
         annotations:

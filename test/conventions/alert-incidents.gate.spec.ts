@@ -231,6 +231,11 @@ const incidents: readonly (readonly [string, Series, readonly string[], number?]
     { [of('eu', 'up')]: '1 0 '.repeat(100), ...alone('us') },
     ['AtollRegionSilent'],
   ],
+  [
+    'two regions report a silent one, and one of them is not ready',
+    { ...vanished('eu'), ...alone('us'), ...healthy('ap'), ...alone('ap'), ...notReady('ap') },
+    ['AtollNotReady', 'AtollRegionSilent'],
+  ],
 ];
 
 it.for(incidents)('%s', async ([, symptoms, alerts, hours], context) => {

@@ -39,6 +39,14 @@ it(
       ['alertname', 'job', 'from'],
       survivors.map((region) => `AtollRegionSilent ${region} eu`),
     );
+    // A rule that cannot be evaluated never fires. The next evaluation is the first with the firing alert.
+    await expectSeries(
+      'count_over_time(ALERTS{alertname="AtollRegionSilent",alertstate="firing",job="us"}[1m]) > 2',
+      ['from'],
+      ['eu'],
+    );
+    const { groups } = await prometheus.get<{ groups: { rules: { lastError?: string }[] }[] }>('rules');
+    expect(groups.flatMap(({ rules }) => rules).filter(({ lastError }) => lastError)).toEqual([]);
 
     for (const region of survivors)
       await vi.waitFor(async () => {
