@@ -10,6 +10,7 @@ import {
   entity,
   flag,
   lastWriterWins,
+  removeWinsSet,
   text,
 } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
@@ -20,11 +21,15 @@ const fields = {
   lists: addWinsMap(addWinsSet()),
   options: addWinsMap(flag({ concurrent: 'enable-wins' })),
   gift: flag({ concurrent: 'enable-wins' }),
+  guests: removeWinsSet(),
+  finished: flag({ concurrent: 'disable-wins' }),
   views: counter(),
   isOpen: lastWriterWins(z.boolean()),
   note: text(),
 };
-const schema = defineAtoll({ entities: { cart: entity({ fields }) } });
+const schema = defineAtoll({
+  entities: { cart: entity({ fields }), draft: entity({ fields, onDelete: 'delete-wins' }) },
+});
 const { client, doors, servers, regionOf, everywhere } = useTwoRegions(schema);
 
 type Shopper = Session<typeof schema>;
@@ -37,6 +42,8 @@ const addAll = {
   lists: { at: { later: { add: ['tea'] } } },
   options: { at: { wrap: true } },
   gift: true,
+  guests: { add: ['ada'] },
+  finished: true,
   views: { increment: 1 },
 } as const;
 const removeTea = { items: { remove: ['tea'] } } as const;
@@ -101,6 +108,7 @@ const removals: Readonly<Record<string, Write>> = {
   'a whole map without an inner element': save({ lists: { set: { later: ['cup'] } } }),
   'a whole map with a flag that is off': save({ options: { set: { wrap: false } } }),
   'an empty set in place of one that the read did not show': save({ lists: { at: { now: { set: [] } } } }),
+  'an empty set in which removals win': save({ guests: { set: [] } }),
   'a removal after a read that is syncing': async ({ cart }, id) => {
     expect(await cart.read(id)).toMatchObject({ syncing: true });
     return cart.update(id, removeTea);
@@ -139,6 +147,26 @@ describe('after a failover to a region that is missing a write of the session', 
     servers.heal();
     await session.cart.update(own, removeTea, { maxWaitMillis: 10_000 });
     expect(await valuesOf(own)).toMatchObject([{ items: [] }, { items: [] }]);
+  });
+
+  it('a removal that wins against the missing write continues, and takes effect', async () => {
+    const { own, session } = await failOver();
+    await session.cart.update(own, { guests: { remove: ['ada'] }, finished: false });
+    const removed = { guests: [], finished: false };
+    expect(await valuesOf(own)).toMatchObject([removed, removed]);
+  });
+
+  it('a write that restores an entity fails if the missing delete would win against it', async () => {
+    const before = client('eu').session();
+    await before.draft.update('1', { isOpen: true });
+    await everywhere(({ draft }) => draft.read('1'));
+    servers.cut();
+    await before.draft.delete('1');
+    await doors.eu.close();
+    const { draft } = client('eu', { connectMillis: 30_000 }).session({ token: before.token });
+    await expect(draft.update('1', { isOpen: false }, { restoring: true })).rejects.toMatchObject(
+      notCaughtUp,
+    );
   });
 
   it('a splice deletes the characters that its read has shown', async () => {

@@ -16,8 +16,10 @@ import { excerpt, expected, UnreachableValue } from './unreachable-value.js';
 
 const addsSurvive = 'Adds survive; a removal removes only the adds it has seen';
 
+const isRemove = (op: string): boolean => op === 'remove';
+
 export const collections = {
-  'add-wins-set': ({ schema }) => setDetails(addsSurvive, schema),
+  'add-wins-set': ({ schema }) => ({ ...setDetails(addsSurvive, schema), needsSession: isRemove }),
   'remove-wins-set': ({ schema }) => setDetails('Removals win over concurrent adds', schema),
   flag: flagDetails,
   'add-wins-map': ({ of }, definitionOf) => mapDetails(definitionOf(of)),
@@ -102,7 +104,7 @@ function flagPreview(): PolicyPreview {
   };
 }
 
-function flagDetails(): PolicyDetails {
+function flagDetails({ concurrent }: JsonObject): PolicyDetails {
   return {
     summary: 'On or off wins, as declared',
     forms: { enable: { label: 'Switch on' }, disable: { label: 'Switch off' } },
@@ -110,6 +112,7 @@ function flagDetails(): PolicyDetails {
     column: 'boolean',
     index: { by: 'value' },
     addsUp: false,
+    needsSession: (op) => op === 'disable' && concurrent === 'enable-wins',
     difference(_from, to) {
       if (typeof to !== 'boolean') throw expected('true or false', to);
       return [step({ op: to ? 'enable' : 'disable' })];
@@ -184,6 +187,7 @@ function mapDetails(entry: PolicyDefinition): PolicyDetails {
     column: 'jsonb',
     index: {},
     addsUp: entry.addsUp,
+    needsSession: isRemove,
     difference(present: JsonObject, wanted, stepsOfEntry) {
       if (!isObject(wanted)) throw expected('a JSON object', wanted);
       const from = Object.fromEntries(shownLines(entry, present));

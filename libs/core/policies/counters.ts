@@ -71,6 +71,7 @@ function counterDetails({ min }: JsonObject): PolicyDetails {
   return {
     ...growOnlyCounterDetails(),
     writesInitial: true,
+    needsSession: (op) => op === 'reset',
     sample: () => (min === 0 ? 1 : 0),
     difference(from, to) {
       checkExact(from);

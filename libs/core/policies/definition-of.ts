@@ -40,6 +40,7 @@ function unknown({ name = '' }: JsonObject): PolicyDetails {
     column: 'jsonb',
     index: {},
     addsUp: true,
+    needsSession: () => true,
     difference() {
       throw new UnreachableValue(`this release does not know the policy ${String(name)}`);
     },

@@ -45,6 +45,15 @@ export interface PolicyDetails {
   readonly isRanked?: true;
   /** True if two equal operations can have twice the effect of one. */
   readonly addsUp: boolean;
+  /**
+   * Whether this removal, switch-off or reset can leave an earlier write in place that its region is missing.
+   * It then needs what its session has seen. Default: no operation does.
+   *
+   * An add or an enable can lose against a missing removal too, but never needs the session. The guard works
+   * per shard, so most writes would fail. Such a loss has a conflict, and is the side that the policy
+   * prefers.
+   */
+  needsSession?(op: string): boolean;
   /** True if a new field writes even its initial value, so that it conflicts with another first value. */
   readonly writesInitial?: true;
 

@@ -1,7 +1,7 @@
 /**
  * A removal takes away only what its region has. A region that is missing the session's own write accepts the
  * removal, and the write returns later. So a removal always carries the session's tokens for its shard, while
- * other writes continue without them.
+ * other writes continue without them. Each policy says which of its operations are such removals.
  */
 import type { TransactionChange } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
@@ -10,40 +10,33 @@ import type { Operation, PolicyDefinition } from '@atoll/core/policies/policy-de
 import { innermost, needsResolution, resolveOperation } from '@atoll/core/policies/resolve-operation.js';
 import { RequestRejected } from '../../errors.js';
 import type { RegionTypes } from '../../region-types.js';
-import { innermostOf } from '../operations-of.js';
 
-/**
- * A splice is not among them: it needs the version that it is based on, and deletes only characters of that
- * version.
- */
-const removingOps: ReadonlySet<unknown> = new Set(['remove', 'disable', 'reset']);
-
-/** True if one of the changes deletes, removes or resets something. It may have to read the schema. */
+/** True if one of the changes needs what the session has seen. It may have to read the schema. */
 export async function hasRemoval(
   client: { readonly types: RegionTypes },
   changes: readonly TransactionChange[],
 ): Promise<boolean> {
-  // A creation has nothing to remove.
-  for (const { type, kind, operations = [] } of changes.filter(
-    ({ ifNoneMatch }) => ifNoneMatch === undefined,
-  )) {
-    const ops = operations.map((operation) => innermostOf(operation).inner['op']);
-    if (kind === 'delete' || ops.some((op) => removingOps.has(op))) return true;
-    // The meaning of `set` depends on the policy.
-    const sets = operations.filter((_operation, index) => ops[index] === 'set');
-    if (sets.length === 0) continue;
+  for (const { type, kind, ifNoneMatch, restoring, operations = [] } of changes) {
+    // A creation has nothing to remove.
+    if (ifNoneMatch !== undefined) continue;
+    if (kind === 'delete') return true;
     const types = await client.types.known((known) =>
-      known.some(({ name, fields }) => name === type && sets.every(({ field }) => field in fields)),
+      known.some(({ name, fields }) => name === type && operations.every(({ field }) => field in fields)),
     );
-    const fields = types.find(({ name }) => name === type)?.fields;
-    if (sets.some((set) => removesBySet(definitionOf(fields?.[set.field]?.policy), set))) return true;
+    const { fields = {}, onDelete } = types.find(({ name }) => name === type) ?? {};
+    // The session's own delete would win against the write that restores the entity.
+    if (restoring && onDelete === 'delete-wins') return true;
+    if (
+      operations.some((operation) => needsSession(definitionOf(fields[operation.field]?.policy), operation))
+    )
+      return true;
   }
   return false;
 }
 
-function removesBySet(field: PolicyDefinition, outer: Operation): boolean {
-  if (!needsResolution(field, outer)) return false;
+function needsSession(field: PolicyDefinition, outer: Operation): boolean {
   const { definition, operation } = innermost(field, outer);
+  if (!needsResolution(field, outer)) return definition.needsSession?.(operation.op) === true;
   // An empty collection means "remove everything", even if the read did not show the session's own elements.
   const isCollection = definition.kind === 'set' || definition.kind === 'map';
   if (isCollection && sameValue(operation.value ?? null, definition.initial)) return true;
@@ -57,7 +50,7 @@ function removesBySet(field: PolicyDefinition, outer: Operation): boolean {
   const steps = resolveOperation(field, outer, context);
   // Without `basedOn`, only the region knows the value that is replaced.
   if ('code' in steps) return steps.code === 'unknown_operation';
-  return steps.some((step) => removingOps.has(innermost(field, step).operation.op));
+  return steps.some((step) => needsSession(field, step));
 }
 
 /**
