@@ -35,6 +35,17 @@ export function parseTraceparent(text: string | undefined): string | undefined {
     : undefined;
 }
 
+/**
+ * The value of the header `Prefer` with which a request has its own `Atoll-Max-Wait`, but does not wait for
+ * regions that are known to be out of reach. A region that does not know it ignores it.
+ */
+export const failFastPreference = 'fail-fast';
+
+/** Whether a header `Prefer` (RFC 7240) lists a preference. */
+export function prefers(header: string | undefined, preference: string): boolean {
+  return header?.split(',').some((name) => name.trim().toLowerCase() === preference) === true;
+}
+
 /** The milliseconds of `Atoll-Max-Wait`; `undefined` if the text is invalid. */
 export function parseMaxWait(text: string): number | undefined {
   return /^\d{1,9}$/.test(text) && Number(text) <= maxWaitMillisMax ? Number(text) : undefined;

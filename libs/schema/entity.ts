@@ -70,8 +70,9 @@ export interface EntityOptions<
    */
   readonly historyDays?: number;
   /**
-   * A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later. It frees
-   * the space of a deleted entity after another `historyDays`. Declare it in all regions. Default: false.
+   * A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later, but not
+   * while a region is away. It frees the space of a deleted entity after another `historyDays`. Declare it in
+   * all regions. Default: false.
    */
   readonly expires?: boolean;
   /**

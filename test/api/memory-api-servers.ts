@@ -2,6 +2,8 @@ import { Global, Module, type DynamicModule } from '@nestjs/common';
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { Atoll } from '@atoll/schema';
 import { limitsDefault, timingDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
+import { sleep } from '@atoll/engine/ports/clock.js';
+import { silenceMillisMax } from '@atoll/engine/replication/peer-tracker.js';
 import type { GuardedPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -235,6 +237,16 @@ export class MemoryApiServers {
   heal(): void {
     this.links.heal('us', 'eu');
     this.links.heal('eu', 'us');
+  }
+
+  /** Like `heal` of the test kit. Until the first heartbeat, no call waits for a region that was silent. */
+  async healAndAwaitHeartbeats(): Promise<void> {
+    this.heal();
+    const isSilent = ({ process }: MemoryApiServer): boolean =>
+      process.status
+        .report()
+        .links.some(({ lastHeartbeatMillisAgo }) => (lastHeartbeatMillisAgo ?? Infinity) >= silenceMillisMax);
+    while ([...this.apiServers.values()].some(isSilent)) await sleep(systemClock, 50);
   }
 
   async stop(): Promise<void> {

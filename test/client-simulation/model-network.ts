@@ -96,6 +96,7 @@ export class ModelNetwork {
     if (kind === 'killed' || kind === 'reset') for (const reset of this.resets) reset(trouble);
     const isWhole = process === undefined && (kind === 'killed' || kind === 'hanging');
     if (!isWhole && kind !== 'cut off' && kind !== 'partitioned') return;
+    if (region.isolations === 0) region.isolatedAtMillis = regions.world.monotonicMillis();
     region.isolations += 1;
     regions.world.after(millis + catchUpMillis, () => {
       region.isolations -= 1;

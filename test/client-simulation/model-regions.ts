@@ -1,10 +1,11 @@
 /**
- * Regions as simple models. Each remembers its mutation ids, joins tokens, waits for a session, and rejects
- * calls beyond its capacity. Each region writes one stream per shard, and a token is a version vector of
- * these streams.
+ * Regions as simple models. Each remembers its mutation ids, joins tokens, waits for a session unless
+ * its writes are out of reach, and rejects calls beyond its capacity. Each region writes one stream per
+ * shard, and a token is a version vector of these streams.
  */
-import { parseSessionTokens } from '@atoll/api/header-values.js';
+import { failFastPreference, parseSessionTokens } from '@atoll/api/header-values.js';
 import { maxWaitMillisDefault, sessionLengthMax } from '@atoll/api/limits.js';
+import { counter } from '@atoll/core/crdt/policies.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import type { ManualClock } from '../simulation/harness/manual-clock.js';
 import { regionNames, type RegionName, type Trouble } from './scenario.js';
@@ -29,9 +30,12 @@ export interface StoredWrite {
 
 const shards = 2;
 const nothing: Vector = Array<number>(shards * regionNames.length).fill(0);
+const fields = { count: { policy: counter().description } };
 const replicationMillis = 40;
 /** A region rejects a call that would wait for longer in its queue. */
 const queueMillisMax = 150;
+/** After this time, a region knows that another one is out of reach. */
+const silenceMillis = 3_000;
 /** It gives a token about the length of a real one. */
 const signature = 's'.repeat(120);
 
@@ -95,6 +99,8 @@ export class ModelRegion {
   readonly troubles = new Set<Trouble>();
   /** The number of reasons why it does not replicate. */
   isolations = 0;
+  /** When the first of these reasons began. */
+  isolatedAtMillis = 0;
   readonly waiting = new Set<() => void>();
   private freeAtMillis = 0;
 
@@ -134,7 +140,7 @@ export class ModelRegion {
       const processes = [0, 1].map((at) => ({ id: `${at}`, address: `${this.name}-${at}:1`, shards: [at] }));
       return respond(200, { version: '1', shards, partitionKeys: {}, processes });
     }
-    if (path === '/v1/types') return respond(200, { types: [{ name: 'cart', fields: {} }] });
+    if (path === '/v1/types') return respond(200, { types: [{ name: 'cart', fields }] });
     if (path === '/v1/barriers') return respond(200, { token: tokenOf(this.stored) });
     if (path.startsWith('/v1/barriers/')) {
       const barrier = vectorOf(path.slice('/v1/barriers/'.length));
@@ -146,11 +152,15 @@ export class ModelRegion {
     }
     if (path.endsWith('/get')) return respond(200, { entities: [], session: tokenOf(session) });
     if (id === undefined) throw new Error(`the model has no route ${method} ${path}`);
+    const failsFast = headers['atoll-max-wait'] === undefined || headers['prefer'] === failFastPreference;
+    const findUnreachable = (): readonly RegionName[] => (failsFast ? this.unreachableOf(session) : []);
+    const isKnown = findUnreachable().length > 0;
     this.waitUntil(
       call,
-      () => covers(this.stored, session),
-      (isCaughtUp) => {
-        if (!isCaughtUp) return respond(503, this.notCaughtUp(session, shardOf(id)));
+      () => covers(this.stored, session) || (isKnown && findUnreachable().length > 0),
+      () => {
+        if (!covers(this.stored, session))
+          return respond(503, this.notCaughtUp(session, shardOf(id), findUnreachable()));
         if (method !== 'GET') return this.write(call, id, session, respond);
         const read = {
           type: 'cart',
@@ -200,12 +210,24 @@ export class ModelRegion {
     return this.stored.map((count, stream) => (stream % shards === shard ? count : 0));
   }
 
-  private notCaughtUp(session: Vector, shard: number): object {
-    const ofShard = session.map((count, stream) => (stream % shards === shard ? count : 0));
-    return this.problem(
-      'not_caught_up',
-      covers(this.stored, ofShard) ? { caughtUpSession: tokenOf(ofShard) } : {},
+  /** The regions whose writes in the session are missing here, and that have been silent for long enough. */
+  private unreachableOf(session: Vector): readonly RegionName[] {
+    const { all, world } = this.regions;
+    const isSilent = ({ isolations, isolatedAtMillis }: ModelRegion): boolean =>
+      isolations > 0 && world.monotonicMillis() - isolatedAtMillis >= silenceMillis;
+    const isMissing = (index: number): boolean =>
+      session.some((count, stream) => Math.floor(stream / shards) === index && count > this.stored[stream]!);
+    return all.flatMap((other, index) =>
+      isMissing(index) && [this, other].some(isSilent) ? other.name : [],
     );
+  }
+
+  private notCaughtUp(session: Vector, shard: number, unreachable: readonly RegionName[]): object {
+    const ofShard = session.map((count, stream) => (stream % shards === shard ? count : 0));
+    return this.problem('not_caught_up', {
+      ...(covers(this.stored, ofShard) && { caughtUpSession: tokenOf(ofShard) }),
+      ...(unreachable.length > 0 && { unreachable }),
+    });
   }
 
   private waitUntil({ headers }: ModelCall, holds: () => boolean, then: (holds: boolean) => void): void {

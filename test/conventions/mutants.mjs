@@ -176,8 +176,9 @@ export const mutants = [
     rule: 'INV-10',
     name: 'a read does not wait for its session',
     file: 'libs/engine/reads/reader.ts',
-    find: "await cursors.waitUntilCovered(session, 'stored', deadlineMillis, wait);",
-    replace: "void cursors.waitUntilCovered(session, 'stored', deadlineMillis, wait).catch(() => undefined);",
+    find: "await this.parts.cursors.waitUntilCovered(request.session, 'stored', request);",
+    replace:
+      "void this.parts.cursors.waitUntilCovered(request.session, 'stored', request).catch(() => undefined);",
     spec: 'libs/engine/executor/executor.spec.ts',
     test: 'waits for the events that its session has seen',
   },

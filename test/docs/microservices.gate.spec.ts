@@ -125,9 +125,9 @@ beforeAll(async () => {
   gifts.messages = await startGifts('gift-messages', { name: 'QUEUE', ...tcp });
 });
 
-afterEach(() => {
+afterEach(async () => {
   failsAfterWrite = false;
-  servers.heal();
+  await servers.healAndAwaitHeartbeats();
   vi.restoreAllMocks();
 });
 
@@ -157,7 +157,7 @@ describe.each(['HTTP', 'gRPC'] as const)('a call over %s', (protocol) => {
   it('reads no old cart during a partition, and adds one gift per key', async () => {
     servers.cut();
     expect((await give('partition', 'first')).body).toMatchObject({ code: 'not_caught_up' });
-    servers.heal();
+    await servers.healAndAwaitHeartbeats();
     expect((await give('partition', 'first')).body).toMatchObject({ lines: { cup: 1 } });
     expect((await give('partition', 'second')).body).toMatchObject({ lines: { cup: 2 } });
   });
@@ -174,7 +174,7 @@ it('adds one tea per day when the job runs on both sides of a partition', async 
   servers.cut();
   for (const app of [carts, gifts.HTTP])
     for (const day of ['2030-05-01', '2030-05-02']) await app.get(DailyTeaJob).addTea('job', day);
-  servers.heal();
+  await servers.healAndAwaitHeartbeats();
   expect(await cartOf('job')).toMatchObject({ lines: { tea: 2 } });
 });
 

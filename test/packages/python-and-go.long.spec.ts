@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createRegionClient } from '@atoll/client/admin';
+import { OperatingError } from '@atoll/core/errors.js';
 import { startLinkProxy } from '@atoll/devstack/faults/link-proxy.js';
 import { OneWayPath } from '@atoll/devstack/faults/one-way-path.js';
 import { PermissionChecks } from '@atoll/region/access/permission-checks.js';
@@ -100,6 +101,38 @@ describe.for(['python', 'go'] as const)('the program in %s', (language) => {
     await follow(regions);
     expect(regions.writes.map(({ session }) => session !== undefined)).toEqual([false, true, true]);
   });
+
+  it('reads older data if its region is missing a write of the session', async () => {
+    const regions = await startRegions();
+    const { reader } = regions.servers.at('eu').process;
+    const read = reader.read.bind(reader);
+    const reads = vi.spyOn(reader, 'read').mockImplementationOnce(async (...call) => {
+      // The later read then finds the cart.
+      await read(...call);
+      throw new OperatingError('not_caught_up', 'planted', { properties: { unreachable: ['us'] } });
+    });
+    await follow(regions);
+    expect(reads.mock.calls.map(([, { level }]) => level?.kind)).toEqual(['session', 'eventual']);
+  });
+
+  if (language === 'python')
+    it('resumes its feed after more deploys than it has attempts', async () => {
+      const regions = await startRegions();
+      let deploys = 0;
+      for (const region of ['us', 'eu']) {
+        const { feeds } = regions.servers.at(region);
+        const openFeed = feeds.follow.bind(feeds);
+        vi.spyOn(feeds, 'follow').mockImplementation((call, deliver) => {
+          if (deploys === 7) return openFeed(call, deliver);
+          deploys += 1;
+          const feed = openFeed(call, async () => undefined);
+          void feed.started.then(() => setImmediate(() => feed.stop()));
+          return feed;
+        });
+      }
+      await follow(regions);
+      expect(deploys).toBe(7);
+    });
 
   it('has keys with which new stock can be sold while a third region is unreachable', async () => {
     const regions = await startRegions();

@@ -90,6 +90,16 @@ it('says that only the lost region fails while the others are a majority', async
   expect(output).not.toContain('network partition');
 });
 
+it('says that nothing expires while a region is away, if a type has expires', async () => {
+  const visit = entity({ fields: { count: counter() }, historyDays: 7, expires: true });
+  await servers.restart('us', defineAtoll({ entities: { ...schema.entities, visit } }));
+  urls.set('us', (await servers.listen('us')).base);
+  await servers.stopRegion('eu');
+  expect(await beginsWith('All requests to eu fail.')).toContain(
+    'No entity expires or is purged in us until',
+  );
+});
+
 it('gives one cause for a region that is cut off', async () => {
   servers.links.isolate('eu', ['us', 'ap']);
   const output = await beginsWith(

@@ -64,7 +64,7 @@ export class MergedValues {
   private async conditionsForSiblings(
     { entity, conditions }: CommandPart,
     session: string | undefined,
-    { maxWaitMillis, ticket }: CallOptions,
+    { maxWaitMillis, failsFast, ticket }: CallOptions,
   ): Promise<Conditions | undefined> {
     const declared = this.types.all.get(entity.type)?.fields;
     const { fields = [], digest } = conditions?.unchanged ?? {};
@@ -72,6 +72,7 @@ export class MergedValues {
     const options = {
       level: { kind: 'session' },
       maxWaitMillis,
+      failsFast,
       ticket,
       ...(session && { session }),
     } as const;

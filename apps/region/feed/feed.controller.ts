@@ -1,4 +1,5 @@
 import { Controller, Req, Res } from '@nestjs/common';
+import { prefers } from '@atoll/api/header-values.js';
 import { feedHeartbeatMillis, feedStallMillisMax } from '@atoll/api/limits.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { omitRepeatsPreference, RepeatEncoder } from '@atoll/api/repeated-values.js';
@@ -56,10 +57,8 @@ export class FeedController {
     // A browser reconnects with its first URL and a newer Last-Event-ID.
     const after = (headerOf(request, 'last-event-id') || undefined) ?? call.query.after;
     const writer = new EventStreamWriter(reply.raw, feedStallMillisMax);
-    const preferences = headerOf(request, 'prefer')
-      ?.split(',')
-      .map((name) => name.trim().toLowerCase());
-    const encoder = preferences?.includes(omitRepeatsPreference) ? new RepeatEncoder() : undefined;
+    const omitsRepeats = prefers(headerOf(request, 'prefer'), omitRepeatsPreference);
+    const encoder = omitsRepeats ? new RepeatEncoder() : undefined;
     const feed = this.openFeeds.follow({ ...call, query: { ...call.query, after } }, (notification) => {
       const event = encoder?.encode(notification) ?? { event: 'change', data: JSON.stringify(notification) };
       return writer.write(formatEvent({ id: notification.position, ...event }));

@@ -79,6 +79,7 @@ export class StatusController {
       process,
       version: status.version,
       protocolVersion: status.protocolVersion,
+      hasExpiringTypes: status.hasExpiringTypes,
       regions: this.identity.allRegions,
       shards,
       owned,

@@ -46,6 +46,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Reads at level bounded, quorum or strong that failed, by error code',
     labels: ['level', 'code'],
   },
+  event_waits_total: {
+    help: 'Calls that needed a missing event of another region. `waited`: they began to wait for it. `out_of_reach`: they failed, because no region in reach has it',
+    labels: ['outcome'],
+  },
   events_redelivered_total: { help: 'Received events that were already stored', labels: [] },
   heartbeats_rejected_total: {
     help: 'Invalid heartbeats, which have unknown shards or too many actors',

@@ -27,7 +27,7 @@ export const requestHeaders = {
     example: 'majority',
   },
   'Atoll-Max-Wait': {
-    description: `Maximum wait in milliseconds, from 0 to ${maxWaitMillisMax}. The default is ${maxWaitMillisDefault}`,
+    description: `Maximum wait in milliseconds, from 0 to ${maxWaitMillisMax}. The default is ${maxWaitMillisDefault}. Only with this header does a request wait for a region that is known to be out of reach, unless it also has \`Prefer: fail-fast\``,
     example: '500',
   },
   'If-Match': {

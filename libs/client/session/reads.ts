@@ -18,7 +18,10 @@ export interface ReadOptions<Level extends Consistency = Consistency> {
    * `syncing: true`.
    */
   readonly consistency?: Level;
-  /** Maximum wait in the region, in milliseconds. Default 5,000. */
+  /**
+   * Maximum wait in the region, in milliseconds. Default 5,000. Only if you set it does the call wait for a
+   * region that is known to be out of reach.
+   */
   readonly maxWaitMillis?: number;
 }
 
@@ -173,7 +176,9 @@ export async function readEntities<E>(
     select,
     ...options
   }: ReadOptions &
-    Pick<SendOptions, 'isRetriedByCaller'> & { readonly select?: readonly string[] | undefined },
+    Pick<SendOptions, 'isRetriedByCaller' | 'failsFast'> & {
+      readonly select?: readonly string[] | undefined;
+    },
   noted = select,
 ): Promise<readonly Read<E>[]> {
   const reads: Read<E>[] = [];
@@ -227,13 +232,13 @@ export async function readInSession<T>(
 export async function waitForSession(
   region: RegionClient,
   { type, id }: { readonly type: string; readonly id?: string | undefined },
-  { session, consistency, maxWaitMillis, signal }: CallOptions,
+  { session, consistency, maxWaitMillis, failsFast, signal }: CallOptions,
 ): Promise<void> {
   if (consistency !== undefined && consistency !== 'eventual' && consistency !== 'session') {
     const detail = `histories and conflicts support only the levels 'eventual' and 'session', got ${JSON.stringify(consistency)}`;
     throw new AtollError('level_not_available', detail, { retryable: false });
   }
   if (session === undefined || consistency === 'eventual') return;
-  const call = { session, maxWaitMillis, signal };
+  const call = { session, maxWaitMillis, failsFast, signal };
   await (id === undefined ? region.list(type, { limit: 1 }, call) : region.readMany(type, [id], call));
 }

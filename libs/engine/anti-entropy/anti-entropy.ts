@@ -345,7 +345,7 @@ export class AntiEntropy {
     while (!this.background.isStopping) {
       await missingRanges.changed.wait(clock, timing.gapFetchDelayMillis / 2);
       if (this.background.isStopping) return;
-      this.parts.peerTracker.logLostContacts();
+      this.parts.peerTracker.checkContacts();
       const isKafkaDown = !transport.isConnected();
       const urgentShards = missingRanges.takeUrgentShards();
       for (const shard of urgentShards) this.noteUrgent(shard);

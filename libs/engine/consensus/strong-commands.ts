@@ -289,7 +289,8 @@ export class StrongCommands {
     const { progress } = this.context;
     const { cursors, commandSubmitter } = this.parts;
     // The region that sent the command has its dependencies; the leader may not have them yet.
-    if (command.dependencies) await cursors.waitUntilCovered(command.dependencies, 'causal', deadlineMillis);
+    if (command.dependencies)
+      await cursors.waitUntilCovered(command.dependencies, 'causal', { deadlineMillis });
     await this.untilServing(state, deadlineMillis);
     const epoch = state.strong.consensus.promised;
     const outcome = await commandSubmitter.submit(

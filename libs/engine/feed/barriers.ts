@@ -81,12 +81,8 @@ export class Barriers {
     const { sessions, cursors } = this.parts;
     const barrier = sessions.readWithoutLost(token);
     try {
-      await cursors.waitUntilCovered(
-        barrier,
-        'settled',
-        this.context.clock.monotonicMillis() + options.maxWaitMillis,
-        wait,
-      );
+      const deadlineMillis = this.context.clock.monotonicMillis() + options.maxWaitMillis;
+      await cursors.waitUntilCovered(barrier, 'settled', { deadlineMillis, wait });
       return { reached: true, missing: [], quarantined: await this.quarantinedIn(barrier) };
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'not_caught_up') throw error;

@@ -39,6 +39,7 @@ export type CounterName =
   | 'events_in_time_total'
   | 'acks_incomplete_total'
   | 'reads_rejected_total'
+  | 'event_waits_total'
   | 'events_redelivered_total'
   | 'records_rejected_total'
   | 'heartbeats_rejected_total'

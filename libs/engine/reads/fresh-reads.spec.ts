@@ -75,6 +75,7 @@ function behindItsDatabase(
     ownedShards,
     missingRanges: new MissingRanges({ limits: limitsDefault, isReporting: () => false }),
     owners: { ownerOf: () => undefined },
+    peerTracker: { isOutOfReach: () => false },
   });
   let ownershipChecks = 0;
   const freshReads = new FreshReads(context, {

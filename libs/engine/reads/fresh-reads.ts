@@ -147,7 +147,7 @@ export class FreshReads {
       antiEntropy.receiveCursors(region, shard, response);
     }
     const waitFor = async (vector: VersionVector, untilMillis: number): Promise<VersionVector> => {
-      await cursors.waitUntilCovered(new Map([[shard, vector]]), 'stored', untilMillis);
+      await cursors.waitUntilCovered(new Map([[shard, vector]]), 'stored', { deadlineMillis: untilMillis });
       return vector;
     };
     // Usually the reported events arrive soon. Only if they do not, ask their origins whether they exist.
@@ -218,13 +218,13 @@ export class FreshReads {
     const target = new Map([[shard, stored]]);
     const recheckAtMillis = Math.min(deadlineMillis, clock.monotonicMillis() + ownershipCheckMillis);
     try {
-      await cursors.waitUntilCovered(target, 'stored', recheckAtMillis);
+      await cursors.waitUntilCovered(target, 'stored', { deadlineMillis: recheckAtMillis });
     } catch (error) {
       if (!isNotCaughtUp(error)) throw error;
       // Memory stays behind the database, so another process may own the shard now. Once this process knows
       // that, it takes the cursors from the database.
       owners.refresh();
-      await cursors.waitUntilCovered(target, 'stored', deadlineMillis);
+      await cursors.waitUntilCovered(target, 'stored', { deadlineMillis });
     }
     return stored;
   }

@@ -63,6 +63,7 @@ export interface ServiceStatus extends RegionStatus {
   readonly operations: readonly UnfinishedOperation[];
   /** The protocol version in which this process writes. */
   readonly protocolVersion: number;
+  readonly hasExpiringTypes: boolean;
   /** The unsent records for public topics; `null` while the database does not respond. */
   readonly outbox: OutboxBacklog | null;
 }

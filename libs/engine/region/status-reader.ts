@@ -97,6 +97,7 @@ export class StatusReader {
       ...status,
       operations: operations.map((operation) => withReportedWait(operation, status)),
       protocolVersion: this.context.protocol.range.oldest,
+      hasExpiringTypes: [...this.context.userTypes.values()].some(({ expires }) => expires),
       outbox: outbox instanceof Error ? null : outbox,
       problems: [...status.problems, ...drain],
     };

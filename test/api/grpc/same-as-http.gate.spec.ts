@@ -315,6 +315,8 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
     const write = { entity: cart('ahead'), kind: 'update', ...view } as const;
     const { session } = await commands.handle(write, { maxWaitMillis: 5_000 });
     await sendChange(send, cart('elsewhere'), view, { 'atoll-session': session, 'atoll-max-wait': '0' });
+    // Without a maximum wait, the region gives up when it knows that eu is out of reach.
+    await sendChange(send, cart('elsewhere'), view, { 'atoll-session': session });
   },
   async index_not_ready(send) {
     const database = servers.databases.get('us')!;

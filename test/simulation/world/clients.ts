@@ -338,7 +338,12 @@ export class Client {
     const session = level.kind === 'eventual' ? undefined : this.session;
     const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
     const invokedMillis = world.now;
-    const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
+    const options = {
+      level,
+      maxWaitMillis,
+      failsFast: this.id % 2 === 0,
+      ...(session !== undefined && { session }),
+    };
     const read = await request(world, region, async (service) => {
       requireDeclared(service, entity.type);
       const outcome = await service.reader.read(entity, options);
@@ -421,7 +426,12 @@ export class Client {
     let past = session === undefined ? new Set<string>() : observer.oracle.pastOf(this.id);
     const { memory } = world.database(region);
     const [before, invokedMillis] = [rowsOf(memory, type), world.now];
-    const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
+    const options = {
+      level,
+      maxWaitMillis,
+      failsFast: this.id % 2 === 0,
+      ...(session !== undefined && { session }),
+    };
     const page = await request(world, region, async (service) => {
       requireDeclared(service, type);
       const outcome = await service.queries.query(type, query, options);
@@ -515,6 +525,8 @@ export class Client {
     this.world.note(`rejected: ${what}: ${code}`);
     this.world.tally(code);
     if (rejection && isLeaderCutOff(rejection)) this.world.tally('leader cut off');
+    if (code === 'not_caught_up' && rejection?.properties['unreachable'])
+      this.world.tally('event out of reach');
     if (rejection)
       this.world.observer.textReceived(JSON.stringify([rejection.message, rejection.properties]));
     if (code === 'session_lost_writes' && sent === this.session)

@@ -44,6 +44,7 @@ const wordings = {
   'bounded-reads-fail': minor(
     (regions) => `Bounded reads, and writes with acks of all regions, fail in ${regions}.`,
   ),
+  'no-expiry': minor((regions) => `No entity expires or is purged in ${regions} until all regions are back.`),
 } satisfies Record<string, Wording>;
 
 /** Something that the users of a region notice. */
@@ -89,6 +90,7 @@ function effectsIn(here: RunningRegion, reports: RegionReports): readonly Effect
     // A removed region counts for as long as the settings list it.
     inContact.length + 1 < majorityOf(here.links.length + 1) && 'quorum-requests-fail',
     inContact.length < others.length && 'bounded-reads-fail',
+    inContact.length < others.length && topology.hasExpiringTypes === true && 'no-expiry',
   ] as const;
   return effects.filter((effect) => typeof effect === 'string');
 }

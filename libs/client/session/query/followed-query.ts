@@ -333,7 +333,7 @@ export class FollowedQuery<E> implements LiveList<E> {
     const signal = AbortSignal.any([cancel, ...(call.signal ? [call.signal] : [])]);
     try {
       cancel.throwIfAborted();
-      const maxWaitMillis = this.startedMillis === -Infinity ? call.maxWaitMillis : waitMillisMax;
+      const wait = this.startedMillis === -Infinity ? {} : { maxWaitMillis: waitMillisMax, failsFast: true };
       const { failover } = this.context;
       while (page.after === undefined && this.millisLeftOf(queryIntervalMillis) > 0 && !failover.isClosed)
         await failover.sleep(this.millisLeftOf(queryIntervalMillis));
@@ -344,7 +344,7 @@ export class FollowedQuery<E> implements LiveList<E> {
         );
         this.orderBy = described?.indexes[query.index]?.orderBy ?? undefined;
       }
-      return await sendQuery(region, type, { ...query, ...page }, { ...call, maxWaitMillis, signal });
+      return await sendQuery(region, type, { ...query, ...page }, { ...call, ...wait, signal });
     } catch (error) {
       throw cancel.aborted ? cancelled : error;
     }

@@ -255,7 +255,7 @@ async function storeNote(
   parts: readonly Part[],
   { step, region, note }: { readonly step: Step; readonly region: string; readonly note: string },
 ): Promise<readonly (string | null)[]> {
-  const options = { onlyRegion: region, maxWaitMillis: catchUpMillis };
+  const options = { onlyRegion: region, maxWaitMillis: catchUpMillis, failsFast: true };
   for (const { type, id, ids } of parts) {
     const [entity, mutationId] = [{ type, id }, ids[step]];
     const otherIds = parts.map((part) => part.ids[step]).filter((other) => other !== mutationId);

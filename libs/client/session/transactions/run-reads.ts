@@ -67,6 +67,7 @@ export class RunReads {
           // A region that is known to be behind would make each transaction wait.
           consistency: context.tokens.isIncomplete ? 'eventual' : 'session',
           maxWaitMillis: Math.min(catchUpMillis, maxWaitMillis ?? Infinity),
+          failsFast: true,
           isRetriedByCaller: true,
         });
         this.hasLocalRead = true;

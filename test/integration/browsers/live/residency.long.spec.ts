@@ -122,10 +122,13 @@ it(
     };
     /** Retries while the data store is not available, as a client does. */
     const read = async (deployment: 'home' | 'global', session?: string): Promise<unknown> => {
-      for (;;) {
-        const { status, body } = await request(deployment, { session });
-        if (status !== 503) return body;
-      }
+      let response = await request(deployment, { session });
+      await until(
+        async () =>
+          response.status !== 503 || (response = await request(deployment, { session })).status !== 503,
+        { pollMillis: 250 },
+      );
+      return response.body;
     };
 
     // Ada's home is europe, and Bob's is global. Both use the account 42.
