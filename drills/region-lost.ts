@@ -1,6 +1,6 @@
 import { drill } from '@atoll/testing';
 import type shop from '../apps/demo/tour/atoll.config.js';
-import { shopUnderLoad } from './load/shop.ts';
+import { movedMillisMax, shopUnderLoad, usersOfEu } from './load/shop.ts';
 
 /**
  * Region eu is partitioned, and then lost with its database. The writes without `acks` that only eu had are
@@ -15,6 +15,7 @@ export default drill<typeof shop>('We lose region eu with its data', {
     'with acks': (atoll, turn) =>
       atoll.session().cart.update(`b${turn % 100}`, { coupon: `${turn}` }, { acks: '1' }),
   },
+  movingUsers: usersOfEu,
   steps: {
     'eu is partitioned': (atoll) => atoll.cut('eu'),
     'eu is lost with its database': async (atoll) => {
@@ -30,7 +31,9 @@ export default drill<typeof shop>('We lose region eu with its data', {
   },
   expect: {
     rpoMillis: { 'with acks': 0, 'without acks': 20_000 },
-    rtoMillis: { 'with acks': 15_000, 'without acks': 2_000 },
+    rtoMillis: { 'with acks': 15_000, 'without acks': 2_000, 'users who move': movedMillisMax },
+    // After the removal, the requests that are in progress learn that a write of their session is lost.
+    failedRequests: { 'without acks': 0, 'users who move': 10 },
     differences: 0,
     forks: 0,
   },

@@ -4,6 +4,7 @@ export const measured: Measured = {
   requests: 250,
   failedRequests: 3,
   acknowledgedWrites: 120,
+  unverifiedResults: 0,
   staleReads: 12,
   p50Millis: 6,
   p99Millis: 1210,

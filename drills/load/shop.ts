@@ -1,4 +1,4 @@
-import type { Expectations, Operation } from '@atoll/testing';
+import type { Expectations, MovingUsersPlan, Operation } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 
 /** What clients do during each drill: writes and reads of an eventual and of a strong type. */
@@ -23,6 +23,23 @@ export const shopUnderLoad = {
   perSecond: 12,
   load,
 };
+
+/** Users of eu, whom DNS sends to a service in us. They read their cart there, and add to it. */
+export const usersOfEu: MovingUsersPlan<typeof shop> = {
+  from: 'eu',
+  to: 'us',
+  before: (session) => session.cart.update('moved', { lines: { at: { tea: { increment: 1 } } } }),
+  after: async (session) => [
+    await session.cart.read('moved'),
+    await session.cart.update('moved', { lines: { at: { cup: { increment: 1 } } } }),
+  ],
+};
+
+/**
+ * A user who moves waits for her write until us has received nothing from eu for 3 s. The default wait is 5
+ * s.
+ */
+export const movedMillisMax = 4_500;
 
 /** What holds whatever the fault is. */
 export const guarantees = {

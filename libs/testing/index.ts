@@ -17,3 +17,4 @@ export type { LossCause, LostWrite } from './drill/data-loss.js';
 export type { WriteAtRisk } from './drill/lost-writes.js';
 export type { Measured, RegionTimeline } from './drill/measure.js';
 export type { AnyRead, Operation } from './drill/load.js';
+export type { MovingUsersPlan } from './drill/moving-users.js';

@@ -123,6 +123,43 @@ it('a drill measures its operations one by one, and counts stale reads while a r
   expect(end).toMatchObject({ conflicts: 0, lostWrites: [] });
 });
 
+it('a drill counts the results whose writes it cannot verify', async () => {
+  const results = [undefined, null, 7, 'done', { id: '1', mutationId: 'm' }];
+  const load: Plan['load'] = {
+    own: async (_client, turn) => results[turn % results.length],
+    mixed: async (client) => [await client.session().cart.update('mixed', { coupon: 'a' }), 'done'],
+  };
+  const { failures, operations } = await run({ load });
+  expect(failures).toEqual([]);
+  expect(operations.own).toMatchObject({
+    acknowledgedWrites: 0,
+    unverifiedResults: operations.own!.requests,
+  });
+  const { requests } = operations.mixed!;
+  expect(operations.mixed).toMatchObject({ acknowledgedWrites: requests, unverifiedResults: requests });
+});
+
+describe('a drill with users who move', () => {
+  const movingUsers: Plan['movingUsers'] = {
+    from: 'eu',
+    to: 'us',
+    before: (session) => session.cart.update('moved', { coupon: 'a' }),
+    after: (session) => session.cart.read('moved'),
+  };
+
+  it('reports them apart from the others', async () => {
+    const expectations = { failedRequests: { 'users who move': 0, requests: 0 } };
+    const { failures, steps } = await run({ movingUsers, expect: expectations, stepSeconds: 5 });
+    expect(failures).toEqual([]);
+    expect(Object.keys(steps[0]!.operations).sort()).toEqual(['requests', 'users who move']);
+  });
+
+  it('fails if none of them had a missing write', async () => {
+    const { failures } = await run({ movingUsers, steps: { nothing: async () => undefined } });
+    expect(failures).toEqual([expect.stringContaining('had a missing write')]);
+  });
+});
+
 it('a drill finds that requests for an eventual type are not linearizable while a region is partitioned', async () => {
   const load: Plan['load'] = (client) =>
     client.session().cart.change('both', { field: 'coupon', op: 'set', value: 'a' });

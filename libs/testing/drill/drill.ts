@@ -15,6 +15,7 @@ import { LoadClients } from './load-clients.js';
 import { Load, type Operation } from './load.js';
 import { findWritesAtRisk } from './lost-writes.js';
 import { measureOperations } from './measure.js';
+import { MovingUsers, movingUsersOperation, type MovingUsersPlan } from './moving-users.js';
 import { phasesShownBy, type ReportProgress, type RunPhase, type ShowProgress } from './phases.js';
 import { renderReport } from './report/report-html.js';
 import {
@@ -38,6 +39,11 @@ export interface Rehearsal<S, Atoll> {
   readonly perSecond: number;
   /** One operation, or several by name, which take turns. The report has their numbers one by one. */
   readonly load: Operation<S> | Readonly<Record<string, Operation<S>>>;
+  /**
+   * Users who carry their session tokens to another region. Their requests take turns with the load, as the
+   * operation `users who move`. The drill fails if none of them had a write that the new region was missing.
+   */
+  readonly movingUsers?: MovingUsersPlan<S>;
   /**
    * Runs before the load, for example to put the goods into stock that it sells. The load begins when every
    * region has the data.
@@ -153,6 +159,7 @@ export function checkPlan<S>(
   {
     perSecond,
     load,
+    movingUsers,
     prepare,
     steps,
     expect,
@@ -169,7 +176,12 @@ export function checkPlan<S>(
     throw new TypeError('prepare must be a function');
   for (const [name, step] of Object.entries(steps))
     if (!isStep(step)) throw new TypeError(`the step "${name}" must be ${stepForm}`);
-  checkExpectations(expect, Object.keys(operationsOf(load)));
+  if (movingUsers && (typeof movingUsers.before !== 'function' || typeof movingUsers.after !== 'function'))
+    throw new TypeError('movingUsers must have the functions before and after');
+  checkExpectations(expect, [
+    ...Object.keys(operationsOf(load)),
+    ...(movingUsers ? [movingUsersOperation] : []),
+  ]);
 }
 
 function operationsOf<S>(load: Rehearsal<S, never>['load']): Readonly<Record<string, Operation<S>>> {
@@ -248,6 +260,7 @@ export async function rehearseSteps<S, Atoll extends RunningRegions>(
       clients,
       perSecond,
       operations: operationsOf(plan.load),
+      movingUsers: plan.movingUsers && new MovingUsers(plan.movingUsers, clients),
       onResponse: (sample) => symptoms.noteResponse(sample),
     });
     closers.unshift(() => load.stop());

@@ -19,12 +19,13 @@ export interface Protection {
 export class LoadClients<S> {
   /** By their nearest region. */
   readonly clients: ReadonlyMap<string, AtollClient<S>>;
+  private readonly ofOneRegion: AtollClient<S>[] = [];
   /** By mutation id. Only the writes that have a protection. */
   private readonly protections = new Map<string, Protection>();
 
   constructor(
-    regions: Readonly<Record<string, string>>,
-    token: string | undefined,
+    private readonly regions: Readonly<Record<string, string>>,
+    private readonly token: string | undefined,
     private readonly symptoms: Symptoms,
   ) {
     this.clients = new Map(
@@ -35,21 +36,39 @@ export class LoadClients<S> {
     );
   }
 
+  /**
+   * Creates the client of a service that knows only one region.
+   *
+   * @param onFailure receives the error of each attempt that can be retried
+   * @throws TypeError if there is no such region
+   */
+  only(nearest: string, onFailure?: (error: AtollError) => unknown): AtollClient<S> {
+    const url = this.regions[nearest];
+    if (url === undefined)
+      throw new TypeError(`there is no region "${nearest}"; use ${Object.keys(this.regions).join(', ')}`);
+    const regions = createRegionClients({ regions: { [nearest]: url }, nearest, token: this.token });
+    const observed = regions.map((region) => this.observe(region, onFailure));
+    const client = combineRegions<S>(observed, { nearest });
+    this.ofOneRegion.push(client);
+    return client;
+  }
+
   protectionOf(mutationId: string): Protection {
     return this.protections.get(mutationId) ?? { acks: null, isStrong: false };
   }
 
   close(): void {
-    for (const client of this.clients.values()) client.close();
+    for (const client of [...this.clients.values(), ...this.ofOneRegion]) client.close();
   }
 
-  private observe(client: RegionClient): RegionClient {
+  private observe(client: RegionClient, onFailure?: (error: AtollError) => unknown): RegionClient {
     const attempt = async <T>(call: Promise<T>): Promise<T> => {
       try {
         return await call;
       } catch (error) {
-        if (error instanceof AtollError && error.retryable)
-          this.symptoms.note(`a request to ${client.region} failed with ${error.code}`);
+        if (!(error instanceof AtollError) || !error.retryable) throw error;
+        this.symptoms.note(`a request to ${client.region} failed with ${error.code}`);
+        onFailure?.(error);
         throw error;
       }
     };

@@ -5,15 +5,16 @@ import { AcknowledgedVersions } from './acknowledged-versions.js';
 import type { Observation } from './linearizability.js';
 import type { LoadClients, Protection } from './load-clients.js';
 import type { Sample } from './measure.js';
+import { movingUsersOperation, type MovingUsers } from './moving-users.js';
 
 /** The properties that a read of any entity type has. */
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
 
-/** Sends one request, and returns what it wrote or read. `turn` counts its requests from 0. */
-export type Operation<S> = (
-  atoll: AtollClient<S>,
-  turn: number,
-) => Promise<Written | AnyRead | readonly (Written | AnyRead)[]>;
+/**
+ * Sends one request. `turn` counts its requests from 0. The drill verifies the writes and reads that it
+ * returns, alone or in an array. It counts any other result as unverified.
+ */
+export type Operation<S> = (atoll: AtollClient<S>, turn: number) => Promise<unknown>;
 
 export interface AcknowledgedWrite extends Written, Protection {
   readonly operation: string;
@@ -26,6 +27,8 @@ export interface LoadOptions<S> {
   readonly perSecond: number;
   /** The operations of the load, by name. They take turns. */
   readonly operations: Readonly<Record<string, Operation<S>>>;
+  /** They take turns with the operations. */
+  readonly movingUsers?: MovingUsers<S> | undefined;
   readonly onResponse: (sample: Sample) => void;
 }
 
@@ -44,7 +47,18 @@ export class Load<S> {
 
   constructor(private readonly options: LoadOptions<S>) {
     this.users = [...options.clients.clients];
-    this.operations = Object.entries(options.operations);
+    const { operations, movingUsers } = options;
+    const ofMovingUsers: Operation<S> | undefined =
+      movingUsers && ((_atoll, turn) => movingUsers.request(turn));
+    this.operations = Object.entries({
+      ...operations,
+      ...(ofMovingUsers && { [movingUsersOperation]: ofMovingUsers }),
+    });
+  }
+
+  /** False if the load has users who move, and none of them had a write that their new region was missing. */
+  get hasTestedMove(): boolean {
+    return this.options.movingUsers?.hadMissingWrite ?? true;
   }
 
   /** Requests without a response. */
@@ -68,6 +82,7 @@ export class Load<S> {
   async stop(): Promise<void> {
     this.isRunning = false;
     await this.running;
+    await this.options.movingUsers?.stop();
   }
 
   private async run(): Promise<void> {
@@ -85,11 +100,13 @@ export class Load<S> {
     const [operation, request] = this.operations[this.turn % this.operations.length]!;
     const turn = Math.floor(this.turn / this.operations.length);
     this.turn += 1;
-    const [region, atoll] = this.users[turn % this.users.length]!;
+    const [nearest, atoll] = this.users[turn % this.users.length]!;
+    const region = (operation === movingUsersOperation && this.options.movingUsers?.plan.to) || nearest;
     const sentMillis = performance.now();
     const end = () => ({ operation, region, dueMillis, endMillis: performance.now() });
     try {
-      const results = [await request(atoll, turn)].flat();
+      const returned = [await request(atoll, turn)].flat();
+      const results = returned.filter(isWriteOrRead);
       const sample = end();
       const isStale = results.some((one) => !isWrite(one) && this.versions.isStale(one, sentMillis));
       const writes = results.filter(isWrite);
@@ -107,7 +124,8 @@ export class Load<S> {
           sentMillis,
           endMillis: sample.endMillis,
         });
-      this.record({ ...sample, writes: writes.length, ...(isStale && { isStale }) });
+      const unverified = returned.length - results.length;
+      this.record({ ...sample, writes: writes.length, unverified, ...(isStale && { isStale }) });
     } catch (error) {
       this.record({ ...end(), error: messageOf(error) });
     }
@@ -117,6 +135,15 @@ export class Load<S> {
     this.samples.push(sample);
     this.options.onResponse(sample);
   }
+}
+
+/** The result of a transaction function, or of the user's own service, can be anything. */
+function isWriteOrRead(result: unknown): result is Written | AnyRead {
+  const { type, id, version, region, mutationId, dot } = (result ?? {}) as Partial<
+    Record<keyof Written, unknown>
+  >;
+  const names = [type, id, version, region, ...(mutationId === undefined ? [] : [mutationId, dot])];
+  return names.every((name) => typeof name === 'string');
 }
 
 function isWrite(result: Written | AnyRead): result is Written {

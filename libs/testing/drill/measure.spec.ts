@@ -30,6 +30,7 @@ describe('the numbers of a drill', () => {
       requests: 47,
       failedRequests: 1,
       acknowledgedWrites: 0,
+      unverifiedResults: 0,
       p50Millis: 10,
       p99Millis: 1310,
       longestPauseMillis: 1410,

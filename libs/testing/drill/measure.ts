@@ -12,6 +12,8 @@ export interface Sample {
   readonly isStale?: boolean;
   /** The number of acknowledged writes that it returned. */
   readonly writes?: number;
+  /** The number of its results that are neither a write nor a read. */
+  readonly unverified?: number;
 }
 
 /** The measurements of the clients' requests in one period. */
@@ -19,6 +21,8 @@ export interface Measured {
   readonly requests: number;
   readonly failedRequests: number;
   readonly acknowledgedWrites: number;
+  /** Results that are neither a write nor a read of a session. The drill cannot verify their writes. */
+  readonly unverifiedResults: number;
   /** The median latency of the requests that succeeded. */
   readonly p50Millis: number;
   readonly p99Millis: number;
@@ -50,6 +54,7 @@ export function measure(samples: readonly Sample[], { fromMillis, untilMillis }:
     requests: due.length,
     failedRequests: due.length - succeeded.length,
     acknowledgedWrites: due.reduce((sum, { writes = 0 }) => sum + writes, 0),
+    unverifiedResults: due.reduce((sum, { unverified = 0 }) => sum + unverified, 0),
     p50Millis: at(0.5),
     p99Millis: at(0.99),
     longestPauseMillis: Math.round(

@@ -15,7 +15,9 @@ beforeAll(build, millisMax);
 it(
   'three regions lose no write in the drill in which one of them dies, and in a search fail no request',
   async () => {
-    const { name, plan } = forcedFailover;
+    const { name } = forcedFailover;
+    // `cut` does not affect the shared Kafka clusters, so no write of a user who moves would be missing.
+    const { movingUsers: _movingUsers, ...plan } = forcedFailover.plan;
     const progress: string[] = [];
     await using atoll = await startAtollOnSharedKafka<typeof shop>({
       ...plan,

@@ -75,6 +75,11 @@ export function buildReport(
     ...(broken.length > 0
       ? [`${count(broken.length, 'lost write')} should have survived this failure, regardless of the limits`]
       : []),
+    ...(load.hasTestedMove
+      ? []
+      : [
+          'no user who moved had a missing write: partition their region before you stop it, and check that `before` succeeds and that `after` uses its session',
+        ]),
     ...checks.filter(({ passed }) => !passed).map(describeFailure),
   ];
   const { rpoMillis, lostWrites = 0, rtoMillis } = ofAll.values;

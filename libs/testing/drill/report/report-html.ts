@@ -202,9 +202,14 @@ function describeLoad({ total, operations, warmUp, end }: DrillReport): string {
     end === null
       ? ''
       : ` The regions had converged ${duration(end.convergedMillis)} after the last request, with ${count(end.conflicts, 'conflict')} between concurrent writes.`;
+  const unverified =
+    total.unverifiedResults === 0
+      ? ''
+      : `<p>The drill could not verify the writes of ${count(total.unverifiedResults, 'result')}. It verifies only the writes and reads that the load returns.</p>`;
   return section(
     'Load',
     table('numbers', ['operation', 'requests', 'failed', 'acknowledged writes'], rows),
+    unverified,
     note(
       'The clients near each region had the addresses of all regions. ' +
         `The table leaves out ${count(warmUp.requests, 'request')} of the warm-up.${ending}`,
