@@ -831,6 +831,39 @@ describe('an import whose requests fail', () => {
     return counts;
   }
 
+  it('compares later batches while it writes one, and writes none after a failure', async () => {
+    const { us } = deployment;
+    const type = (await us.types()).find(({ name }) => name === 'hit')!;
+    const compared = Promise.withResolvers<void>();
+    const requests = { reads: 0, writes: 0 };
+    const region: RegionClient = {
+      ...us,
+      readMany: (...given) =>
+        us.readMany(...given).finally(() => (requests.reads += 1) === 3 && compared.resolve()),
+      async batch() {
+        requests.writes += 1;
+        await compared.promise;
+        throw new Error('the first batch has failed');
+      },
+    };
+    const lines = numbers(3_000).map((at) => ({ id: `never ${at}`, value: { count: 1 } }));
+    const input = Readable.from([Buffer.from(jsonLines(lines))]);
+    const imported = importEntities(
+      readJsonLines(input, { type, names: new ColumnNames(type), spellings: {} }),
+      {
+        region,
+        writer: new ValueWriter({ region, type, isAlone: true, maxWaitMillis: apiServerStartMillisMax }),
+        updates: false,
+        creates: true,
+        counts: { created: 0, updated: 0, unchanged: 0, rejected: 0 } as never,
+        onHeader: () => Promise.resolve(),
+        onRejected: () => Promise.resolve(),
+      },
+    );
+    await expect(imported).rejects.toThrow('the first batch has failed');
+    expect(requests).toEqual({ reads: 3, writes: 1 });
+  });
+
   it('counts once if a response is lost', async () => {
     let batches = 0;
     const counts = await importCard({ id: 'lost', votes: 5 }, async (send) => {
