@@ -7,10 +7,10 @@ import { z } from 'zod';
 import { operations } from '@atoll/api/operations.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { RequestRejected, type AtollClient, type Session } from './index.js';
-import type { ApiCall } from './api-call.js';
+import type { RouteCall } from './api-call.js';
 import { NoResponse } from './errors.js';
 import { combineRegions, type RegionClient } from './internal.js';
-import { createRegionCalls } from './region-calls.js';
+import { callsOver } from './region-calls.js';
 import { firstMembership } from '@atoll/core/consensus/membership.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { readCall } from '@atoll/region/operations/call.js';
@@ -82,6 +82,7 @@ class Deployment {
         wallMillis: () => clock.wallMillis(),
         monotonicMillis: () => clock.monotonicMillis(),
         after: (millis, action) => clock.after(millis, action),
+        idleMillis: () => 0,
         afterTurn: (action) => void setImmediate(action),
         fraction: () => 0.5,
       },
@@ -105,11 +106,18 @@ class Deployment {
   private connect(name: string): RegionClient {
     const [region = name] = name.split('#');
     const { handlers } = buildControllers(this.world.region(name), this.regions);
-    const send = async ({ route, headers, parameters, body }: ApiCall): Promise<unknown> => {
+    const send = async ({
+      route,
+      headers,
+      path,
+      query = {},
+      body,
+      ifNotFound,
+    }: RouteCall): Promise<unknown> => {
       if (this.dead.has(region)) throw new NoResponse('connection refused', false);
       const [operation] = Object.entries(operations).find(([, one]) => one.route === route)!;
       const request = readRequestContext({ requestId: '', header: (key) => headers[key], names: [] });
-      const parts = JSON.parse(JSON.stringify({ ...parameters, body })) as never;
+      const parts = JSON.parse(JSON.stringify({ path, query, body })) as never;
       try {
         const response = await handlers.execute(readCall(operation as UnaryName, request, parts));
         this.responses.push(`${region} ok`);
@@ -117,10 +125,12 @@ class Deployment {
       } catch (error) {
         if (!(error instanceof OperatingError)) throw error;
         this.responses.push(`${region} ${error.code}`);
-        throw new RequestRejected(problemOf(error, { requestId: '', region }) as never);
+        const problem = problemOf(error, { requestId: '', region }) as never;
+        if (ifNotFound && error.code === 'not_found') return ifNotFound(problem);
+        throw new RequestRejected(problem);
       }
     };
-    const calls = createRegionCalls(region, send);
+    const calls = callsOver(region, send);
     return { ...calls, isReady: () => Promise.resolve(!this.dead.has(region)) } as RegionClient;
   }
 }

@@ -166,3 +166,24 @@ it('does not shorten the wait of a session in its only region after a late healt
   await read;
   expect(healthAndRead.flatMap(({ req }) => req.headers['atoll-max-wait'] ?? [])).toEqual([]);
 });
+
+it('keeps an open feed when the watch that it began with ends another call', async () => {
+  const { eu, failover, atoll, call } = await connect({ hasOtherRegion: true });
+  const changes = vi.spyOn(eu.client, 'changes');
+  const calling = call();
+  let isOpen = false;
+  const feed = followChanges(failover, {
+    queryAfter: () => ({}),
+    convert: (one) => one,
+    onOpen: () => (isOpen = true),
+  });
+  const next = feed.next().catch((error: unknown) => error);
+  (await eu.next()).write('id: 1\n\n');
+  await until(() => isOpen);
+  await pass(await eu.next(300), 503);
+  const attempt = await calling;
+  await until(() => attempt.aborted);
+  expect(changes.mock.calls[0]?.[1]?.signal?.aborted).toBe(false);
+  atoll.close();
+  await next;
+});

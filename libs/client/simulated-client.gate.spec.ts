@@ -1,7 +1,12 @@
 /** Directed runs of the client's simulation. Each must pass all its checks. */
 import { describe, expect, it } from 'vitest';
 import { runScenario } from '@atoll/test/client-simulation/run-scenario.js';
-import { quietScenario, type Caller, type Scenario } from '@atoll/test/client-simulation/scenario.js';
+import {
+  crowdOf,
+  quietScenario,
+  type Caller,
+  type Scenario,
+} from '@atoll/test/client-simulation/scenario.js';
 
 const steadyWrites: Caller = { atMillis: 0, chain: ['write'], count: 30, everyMillis: 100 };
 const overload = {
@@ -75,14 +80,61 @@ describe('the client', () => {
       },
     ],
     [
-      'sheds calls if its busy caller keeps making more than it can send',
+      'does not blame an idle region for a fan-out that computes, behind short stalls and a long one',
       {
-        ...overload,
-        capacity: Infinity,
-        callers: [{ atMillis: 0, chain: ['write'], count: 6_000, everyMillis: 0.5 }],
-        stalls: [{ atMillis: 0, millis: 100, turns: 60, phase: 'immediates' }],
+        seed: 1799416136,
+        handshakeTrips: 3,
+        callers: [
+          { atMillis: 47, chain: ['write'], count: 4 },
+          { atMillis: 16, chain: ['delete', 'delete'], count: 1_383, workMillis: 2 },
+          {
+            atMillis: 10,
+            chain: [
+              'delete',
+              'read',
+              'write',
+              'write',
+              'delete',
+              'write',
+              'write',
+              'cancelled write',
+              'write',
+              'cancelled write',
+              'write',
+            ],
+            count: 3,
+          },
+        ],
+        stalls: [
+          { atMillis: 12, millis: 120, turns: 22, phase: 'immediates' },
+          { atMillis: 35, millis: 600, turns: 1, phase: 'immediates' },
+        ],
+        feedCount: 1,
       },
     ],
+    [
+      'does not blame an idle region for a fan-out that computes, with a request for each call',
+      {
+        seed: 1799416141,
+        direct: true,
+        shareRequests: false,
+        callers: [
+          { atMillis: 42, chain: ['acked write'], count: 1 },
+          { atMillis: 16, chain: ['delete', 'write'], count: 1_953, workMillis: 2 },
+          {
+            atMillis: 0,
+            chain: ['write', 'write', 'acked write', 'cancelled write', 'write', 'read'],
+            count: 3,
+          },
+        ],
+        stalls: [
+          { atMillis: 10, millis: 290, turns: 1, phase: 'timers' },
+          { atMillis: 10, millis: 30, turns: 38, phase: 'immediates' },
+        ],
+        feedCount: 1,
+      },
+    ],
+    ['leaves an overloaded region its throughput, as one of 40', crowdOf('write')],
     [
       'retries only a few calls, and in the same region, if that region is overloaded',
       { ...overload, troubles: [{ kind: 'overloaded', region: 'us', atMillis: 0, millis: 9_000 }] },

@@ -98,6 +98,23 @@ export class OperatingError extends Error {
   }
 }
 
+/** An `OperatingError` that skips the constructor of `Error`, whose stack trace costs more than a read. */
+export function ordinaryOutcome(
+  code: ErrorCode,
+  message: string,
+  properties: OperatingError['properties'],
+): OperatingError {
+  const facts = {
+    name: 'OperatingError',
+    code,
+    message,
+    retryable: retryableCodes.has(code),
+    fields: [],
+    properties,
+  };
+  return Object.assign(Object.create(OperatingError.prototype) as OperatingError, facts);
+}
+
 const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'not_caught_up',
   'index_not_ready',

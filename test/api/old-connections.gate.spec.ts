@@ -15,7 +15,8 @@ const times = <T>(length: number, call: () => Promise<T>) => Promise.all(Array.f
 /** A client with several idle connections to us. */
 async function connected() {
   const atoll = client('us', { connectMillis: 60_000 });
-  await times(4, () => view(atoll));
+  // Barriers share no request.
+  await times(4, () => atoll.barrier());
   return atoll;
 }
 

@@ -1,7 +1,7 @@
 /** What must hold in a run. Each check yields its violations, and reads only what callers and regions saw. */
 import { AtollError, NoResponse } from '@atoll/client';
 import { covers, shardOf, vectorOf, type StoredWrite } from './model-regions.js';
-import type { Operation, Scenario } from './scenario.js';
+import { crowdMillis, type Operation, type Scenario } from './scenario.js';
 
 interface Moment {
   readonly millis: number;
@@ -63,6 +63,7 @@ export function findViolations(history: History): readonly string[] {
     removesWhatWasSeen,
     keepsBounds,
     shedsOverload,
+    keepsThroughput,
     recovers,
     closes,
   ];
@@ -151,6 +152,19 @@ function* shedsOverload({ scenario, calls }: History): Generator<string> {
   if (retries > 128 + sent.length / 10) yield `${retries} retries of ${sent.length} calls`;
   for (const call of sent)
     if ((call.region ?? 'us') !== 'us') yield `busy is not dead: ${describeCall(call)}`;
+}
+
+function* keepsThroughput({ scenario: { kind, capacity }, calls }: History): Generator<string> {
+  if (kind !== 'crowd') return;
+  // The queues fill during the first second.
+  const served = calls.filter(
+    ({ region, end }) => region && end!.millis >= 1_000 && end!.millis < crowdMillis,
+  );
+  const share = served.length / ((capacity * (crowdMillis - 1_000)) / 1_000);
+  if (share < 0.75) yield `the clients got ${share.toFixed(2)} of the capacity`;
+  for (const call of calls)
+    if (call.error ? (call.error as AtollError).code !== 'overloaded' : call.region !== 'us')
+      yield `busy is not dead: ${describeCall(call)}`;
 }
 
 function* recovers({ calls }: History): Generator<string> {

@@ -1,4 +1,4 @@
-/** Runs the real sessions, failover, routing and queues of a client against model regions. */
+/** Runs the real sessions, failover, routing and queues of clients against model regions. */
 import { AtollError, newMutationId, type AtollClient } from '@atoll/client';
 import { combineRegions, createRegionClients, type RegionClient } from '@atoll/client/internal';
 import { ManualClock } from '../simulation/harness/manual-clock.js';
@@ -10,6 +10,11 @@ import { entityIdOf, ModelRegions, type ModelCall } from './model-regions.js';
 import { regionNames, type Caller, type Operation, type Scenario, type Stall } from './scenario.js';
 
 type Session = ReturnType<AtollClient['session']>;
+
+interface Client {
+  readonly atoll: AtollClient;
+  readonly nearest: RegionClient;
+}
 
 /** After this time of steady calls, the client must have forgotten all faults. */
 const recoveryMillis = 35_000;
@@ -31,8 +36,8 @@ class Run {
   private readonly process: ClientProcess;
   private readonly regions: ModelRegions;
   private readonly network: ModelNetwork;
-  private readonly nearest: RegionClient;
-  private readonly atoll: AtollClient;
+  /** They share the process. The first has the feeds. */
+  private readonly clients: readonly Client[];
   private readonly history: History;
   /** Chains of calls and series of stalls that have not ended. */
   private activeCount = 0;
@@ -47,12 +52,14 @@ class Run {
     this.network = new ModelNetwork(this.process, this.regions, scenario, this.random);
     this.network.onCall = (call) => this.noteSent(call);
     const urls = Object.fromEntries(regionNames.map((name) => [name, `http://${name}`]));
-    const clients = createRegionClients(
-      { regions: urls, nearest: 'us', direct, shareRequests },
-      this.network,
-    );
-    this.nearest = clients[0]!;
-    this.atoll = combineRegions(clients, { nearest: 'us', clock: this.process });
+    const length = Math.max(1, ...scenario.callers.map(({ clientCount = 1 }) => clientCount));
+    this.clients = Array.from({ length }, () => {
+      const regions = createRegionClients(
+        { regions: urls, nearest: 'us', direct, shareRequests },
+        this.network,
+      );
+      return { nearest: regions[0]!, atoll: combineRegions(regions, { nearest: 'us', clock: this.process }) };
+    });
     this.history = {
       scenario,
       calls: [],
@@ -115,24 +122,33 @@ class Run {
   }
 
   private startCaller(caller: Caller): void {
-    const { atMillis, count, everyMillis, sharesSession } = caller;
-    const shared = sharesSession ? this.atoll.session() : undefined;
-    const start = () => void this.runChain(caller, shared ?? this.atoll.session());
+    const { atMillis, count, everyMillis, sharesSession, clientCount = 1 } = caller;
+    const shared = sharesSession ? this.clients.map(({ atoll }) => atoll.session()) : [];
+    let turn = 0;
+    const start = (): void => {
+      const index = turn++ % clientCount;
+      const { atoll, nearest } = this.clients[index]!;
+      void this.runChain(caller, shared[index] ?? atoll.session(), nearest);
+    };
     this.activeCount += count;
     if (everyMillis === undefined) this.at(atMillis, () => Array.from({ length: count }, start));
     else for (let index = 0; index < count; index += 1) this.at(atMillis + index * everyMillis, start);
   }
 
-  private async runChain({ chain, pauseMillis, workMillis = 0 }: Caller, session: Session): Promise<void> {
+  private async runChain(
+    { chain, pauseMillis, workMillis = 0 }: Caller,
+    session: Session,
+    nearest: RegionClient,
+  ): Promise<void> {
     for (const operation of chain) {
       this.process.stall(workMillis);
-      await this.call(operation, session);
+      await this.call(operation, session, nearest);
       if (pauseMillis) await new Promise<void>((resolve) => this.at(pauseMillis, resolve));
     }
     this.activeCount -= 1;
   }
 
-  private async call(operation: Operation, session: Session): Promise<void> {
+  private async call(operation: Operation, session: Session, nearest: RegionClient): Promise<void> {
     const { history } = this;
     const record: CallRecord = {
       id: String(history.calls.length),
@@ -144,14 +160,18 @@ class Run {
     };
     history.calls.push(record);
     try {
-      record.region = (await this.send(record, session)).region;
+      record.region = (await this.send(record, session, nearest)).region;
     } catch (error) {
       record.error = error as Error;
     }
     record.end = this.moment();
   }
 
-  private send(record: CallRecord, session: Session): Promise<{ readonly region: string }> {
+  private send(
+    record: CallRecord,
+    session: Session,
+    nearest: RegionClient,
+  ): Promise<{ readonly region: string }> {
     const { id, operation } = record;
     const carts = session.entities('cart' as never);
     const update = { count: { increment: 1 } } as never;
@@ -168,7 +188,7 @@ class Run {
         const abort = new AbortController();
         this.at(this.random.pick([0, 2, 50]), () => abort.abort(new Error('cancelled')));
         const options = { mutationId: newMutationId('us'), signal: abort.signal };
-        return this.nearest.change({ type: 'cart', id }, { operations: [] }, options);
+        return nearest.change({ type: 'cart', id }, { operations: [] }, options);
       }
     }
   }
@@ -176,8 +196,7 @@ class Run {
   private async follow(index: number): Promise<void> {
     const { feedEnds } = this.history;
     feedEnds[index] = 'open';
-    const feed = this.atoll
-      .session()
+    const feed = this.clients[0]!.atoll.session()
       .entities('cart' as never)
       .follow(undefined, { after: 'beginning' });
     feedEnds[index] = await feed.next().then(
@@ -198,7 +217,7 @@ class Run {
 
   private close(): void {
     const { process, network, history } = this;
-    this.atoll.close();
+    for (const { atoll } of this.clients) atoll.close();
     history.close = this.moment();
     process.afterTurn(() => {
       if (process.timerCount > 0) history.leftovers.push(`${process.timerCount} timers are left`);

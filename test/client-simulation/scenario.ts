@@ -22,6 +22,8 @@ export interface Caller {
   readonly workMillis?: number;
   /** All chains use one session. Default: each has its own. */
   readonly sharesSession?: boolean;
+  /** The chains go to this many clients in turn. Default: all go to the first client. */
+  readonly clientCount?: number;
 }
 
 /** The caller computes for `millis` in each of `turns` turns of its event loop. */
@@ -55,9 +57,10 @@ export interface Scenario {
    * - `calm`: the regions always have room. Every call succeeds in the nearest region.
    * - `partition`: the same for local calls, while many others wait for a region that is out of reach.
    * - `overload`: one steady caller sends more than the nearest region can take.
+   * - `crowd`: 40 clients together send twice as much as the nearest region can take.
    * - `trouble`: anything.
    */
-  readonly kind: 'calm' | 'partition' | 'overload' | 'trouble';
+  readonly kind: 'calm' | 'partition' | 'overload' | 'crowd' | 'trouble';
   /** For jitter, and for the choices of the load balancer. */
   readonly seed: number;
   readonly direct: boolean;
@@ -87,6 +90,20 @@ export const quietScenario: Scenario = {
   feedCount: 0,
 };
 
+/** The load of a `crowd` lasts this long. */
+export const crowdMillis = 4_000;
+
+export function crowdOf(operation: Operation): Pick<Scenario, 'kind' | 'capacity' | 'callers'> {
+  const caller = {
+    atMillis: 0,
+    chain: [operation],
+    count: 2 * crowdMillis,
+    everyMillis: 0.5,
+    clientCount: 40,
+  };
+  return { kind: 'crowd', capacity: 1_000, callers: [caller] };
+}
+
 export function drawScenario(seed: number): Scenario {
   const random = new SeededRandom(seed).branch('scenario');
   const some = <T>(min: number, max: number, draw: () => T): T[] =>
@@ -95,7 +112,7 @@ export function drawScenario(seed: number): Scenario {
     'calm',
     'calm',
     'partition',
-    'overload',
+    random.pick(['overload', 'overload', 'crowd'] as const),
     'trouble',
     'trouble',
     'trouble',
@@ -125,6 +142,7 @@ export function drawScenario(seed: number): Scenario {
       count: random.chance(0.15) ? random.between(1_000, 3_000) : random.between(20, 400),
       workMillis: random.pick([0, 0, 0.7, 2]),
       sharesSession: random.chance(0.4),
+      clientCount: random.pick([1, 1, 40]),
     };
   };
   const drawStall = (): Stall =>
@@ -173,6 +191,10 @@ export function drawScenario(seed: number): Scenario {
         ],
         troubles: [{ kind: 'partitioned', region: 'ap', atMillis: 0, millis: spanMillis + 3_000 }],
       };
+    case 'crowd': {
+      const crowd = crowdOf(random.pick(['read', 'write']));
+      return { ...common, ...crowd, shareRequests: true, stalls: [], closeAtMillis: undefined };
+    }
     case 'overload': {
       const turnMillis = random.pick([0, 15, 100]);
       const busy: Stall = { atMillis: 0, millis: turnMillis, turns: 6_000 / turnMillis, phase: 'immediates' };

@@ -4,13 +4,7 @@ import { z } from 'zod';
 import { operations } from '@atoll/api/operations.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import { queuedHeader, type CallKind } from '@atoll/api/shared-calls.js';
-import {
-  buildCall,
-  buildSharedRequest,
-  encodeSharedCall,
-  unchangedFields,
-  type ApiCall,
-} from '@atoll/client/internal';
+import { buildCall, frameOf, unchangedFields, type RouteCall } from '@atoll/client/internal';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { useFastClock } from '../fast-clock.js';
 import { like } from './example-data.js';
@@ -71,7 +65,7 @@ const transaction = {
 };
 
 /** One shared request after the other. */
-const examples: readonly (readonly [CallKind, readonly ApiCall[]])[] = [
+const examples: readonly (readonly [CallKind, readonly RouteCall[]])[] = [
   [
     'write',
     [
@@ -88,17 +82,16 @@ const examples: readonly (readonly [CallKind, readonly ApiCall[]])[] = [
 
 /** The request of the client, and the statuses of the calls that the client finds in a response. */
 function shareCalls([kind, calls]: (typeof examples)[number]) {
-  const shared = calls.map(({ body, ...rest }) => {
-    const call = { ...rest, json: JSON.stringify(body), timeoutMillis: 0 };
-    return { call, shared: encodeSharedCall(call, kind) };
-  });
-  const found: unknown[] = [];
-  const { path, headers, json, onLine } = buildSharedRequest(kind, shared, (index, { status, text }) => {
-    const { code, replayed, value } = JSON.parse(text) as Record<string, unknown>;
-    found[index] = [status, code ?? replayed ?? value];
-  });
+  const { path, headers, json } = frameOf(
+    kind,
+    calls.map((call) => ({ call, json: JSON.stringify(call.body) })),
+  );
   const parse = (lines: string) => {
-    for (const line of lines.split('\n')) onLine?.(line, {});
+    const found: unknown[] = [];
+    for (const line of lines.trimEnd().split('\n')) {
+      const [index, status, body] = JSON.parse(line) as [number, number, Record<string, unknown>];
+      found[index] = [status, body.code ?? body.replayed ?? body.value];
+    }
     return found;
   };
   return { request: { path, headers, json: json ?? '' }, parse };

@@ -1,4 +1,4 @@
-import { bodyBytesMax, headerBytesMax } from '@atoll/api/limits.js';
+import { bodyBytesMax, headerBytesMax, sharedCallsMax } from '@atoll/api/limits.js';
 import { requestHeaders } from '@atoll/api/operations/request-headers.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ApiRequest } from '../http/pipeline/request.js';
@@ -8,6 +8,16 @@ export type SentCall = Call<'ReadCalls'>['body']['calls'][number];
 
 const headersOfCalls = Object.keys(requestHeaders).map((name) => name.toLowerCase());
 const headersOfRequest = ['authorization', 'atoll-expect-region', 'atoll-expect-deployment'];
+
+const routeKey = Buffer.from('"route":');
+
+/** The number of calls in a frame that is not parsed yet. Inside a string, the quotes would be escaped. */
+export function countCalls(body: unknown): number {
+  let count = 0;
+  if (body instanceof Buffer)
+    for (let at = -1; count < sharedCallsMax && (at = body.indexOf(routeKey, at + 1)) >= 0;) count += 1;
+  return Math.max(1, count);
+}
 
 /**
  * A header that has no effect must not be ignored, for example an `Atoll-User` that a gateway has added.

@@ -7,7 +7,7 @@ import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
 import { declaredField, named, unknownField, type Named } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
-import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { OperatingError, ordinaryOutcome, type ErrorCode } from '@atoll/core/errors.js';
 import type { FieldChange } from '@atoll/core/events/event.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
@@ -159,16 +159,14 @@ export function notFound(outcome: ReadOutcome, session: string, absence?: string
   const { entity, seen, quarantined, stalenessMillis: stalenessMs } = outcome;
   const unknown = `was never written${outcome.floor ? ', or was deleted and purged' : ''}, as far as this region knows.`;
   const detail = seen.size === 0 ? unknown : 'is deleted, or nothing was added to it yet.';
-  return new OperatingError('not_found', `${entity.type}/${entity.id} ${absence ?? detail}`, {
-    properties: {
-      seen: vectorObject(seen),
-      version: encodeVersion(seen),
-      session,
-      quarantined,
-      stalenessMs,
-      ...removalVersions(outcome),
-      ...epochField(outcome),
-    },
+  return ordinaryOutcome('not_found', `${entity.type}/${entity.id} ${absence ?? detail}`, {
+    seen: vectorObject(seen),
+    version: encodeVersion(seen),
+    session,
+    quarantined,
+    stalenessMs,
+    ...removalVersions(outcome),
+    ...epochField(outcome),
   });
 }
 

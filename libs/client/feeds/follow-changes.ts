@@ -70,7 +70,7 @@ export function followChanges<T>(
         isExpired = false;
         running = await failover.call(async (region, signal) => {
           if (isStopped) throw stopped;
-          return { region, feed: await region.changes(queryAfter(after), { signal }) };
+          return { region, feed: await openOwnFeed(region, queryAfter(after), signal) };
         });
         if (isStopped) return;
         after ??= running.feed.start;
@@ -110,4 +110,16 @@ export function followChanges<T>(
       return this;
     },
   };
+}
+
+/** Other calls share the signal of the attempt. If it ends them later, the open feed must continue. */
+async function openOwnFeed(region: RegionClient, query: FeedQuery, signal: AbortSignal): Promise<Feed> {
+  const opening = new AbortController();
+  const abort = (): void => opening.abort(signal.reason);
+  signal.addEventListener('abort', abort);
+  try {
+    return await region.changes(query, { signal: opening.signal });
+  } finally {
+    signal.removeEventListener('abort', abort);
+  }
 }

@@ -305,6 +305,11 @@ export class WorkQueue {
     }
   }
 
+  /** Whether new commands are rejected because the database stores nothing. */
+  get isFailing(): boolean {
+    return this.health.rejection !== undefined;
+  }
+
   /** Whether clients write at the moment. */
   get hasWriters(): boolean {
     return this.clock.monotonicMillis() - this.lastCommandMillis < writersMillis;

@@ -12,7 +12,11 @@ import {
 class Thread implements Clock {
   nowMillis = 0;
   hasReadBacklog = false;
-  readonly queue = new RequestQueue(this, () => this.hasReadBacklog);
+  readonly queue = new RequestQueue(
+    this,
+    () => this.hasReadBacklog,
+    () => false,
+  );
   private readonly timers = new Set<{ readonly dueMillis: number; readonly action: () => void }>();
 
   wallMillis = () => this.nowMillis;
@@ -163,6 +167,23 @@ it('holds only the reads of a client that has many in progress, while reads wait
   thread.hasReadBacklog = false;
   thread.run(0.01, []);
   expect(busy.waits).toHaveLength(100);
+});
+
+it('counts the calls of frames among the reads that wait for the database', () => {
+  const thread = new Thread();
+  thread.hasReadBacklog = true;
+  let started = 0;
+  const frames = Array.from({ length: 5 }, () => ({
+    activeCalls: backlogReadsMax / 2,
+    start: () => void (started += 1),
+    reject: () => undefined,
+  }));
+  for (const frame of frames) thread.queue.add({ kind: 'read', client: 'shop' }, frame);
+  thread.run(0.1, []);
+  expect(started).toBe(2);
+  frames[0]!.activeCalls -= 1;
+  thread.run(0.1, []);
+  expect(started).toBe(3);
 });
 
 it('starts reads while the feeds of their client keep the database busy', () => {

@@ -88,3 +88,24 @@ test('keeps large entities decoded, in the memory of encoded ones', () => {
   expect(cache.get('large')).toBe(large);
   expect(cache.bytes).toBeLessThanOrEqual(16 * 4_000);
 });
+
+test('counts the JSON of an entity at its real size, and keeps it only for the same state', () => {
+  const cache = small();
+  cache.set('a', cached('a'));
+  const sizes = ['x', '\u20ac'].map((character) => {
+    cache.keepJson('a', state, { type, json: character.repeat(500) });
+    return cache.bytes;
+  });
+  expect(sizes[1]! - sizes[0]!).toBe(500);
+  cache.setChanged('a', cached('a', { state: replayLog(type, [first]) }));
+  cache.keepJson('a', state, { type, json: 'of the state before' });
+  expect(cache.get('a')?.kept).toBeUndefined();
+});
+
+test('keeps an entity decoded that is in use, during a scan of encoded ones', () => {
+  const cache = small();
+  for (let at = 0; at < 16; at += 1) cache.setChanged(`scanned ${at}`, cached(String(at)));
+  cache.set('a', cached('a'));
+  for (let at = 0; at < 16; at += 1) expect(cache.get(`scanned ${at}`)?.text).toBe(text);
+  expect(cache.get('a')?.state).toBe(state);
+});

@@ -26,7 +26,7 @@ function createAdmission({
     telemetry,
     admission: new Admission(regionContext({ limits: { ...limits, ...changes }, telemetry }), {
       lifecycle,
-      workQueue: { hasRoom: () => hasRoom },
+      workQueue: { hasRoom: () => hasRoom, isFailing: false },
     }),
   };
 }
@@ -146,7 +146,7 @@ describe('admission of requests', () => {
 
 it('starts the request of an operator at once, and those of clients in the next turn unless they have ended', async () => {
   const clock = new ManualClock();
-  const admission = new Admission(regionContext({ clock }), {
+  const admission = new Admission(regionContext({ clock, log: {} as never }), {
     lifecycle,
     workQueue: { hasRoom: () => true },
   });
@@ -163,4 +163,64 @@ it('starts the request of an operator at once, and those of clients in the next 
   read?.end();
   await clock.advance(0);
   expect(started).toEqual(['operate', 'write']);
+});
+
+describe('a frame', () => {
+  it('counts as one request for each of its calls in progress', () => {
+    const { admission } = createAdmission();
+    const frame = admission.admitRequest('read', 'shop', { isFrame: true });
+    frame.addBytes(90);
+    const first = frame.addCall(10);
+    frame.addCall(20);
+    expect(() => frame.addCall(30)).toThrow(overloaded);
+    expect(admission.inProgress).toMatchObject({ requests: 2, bytes: 30 });
+    first.end();
+    expect(admission.inProgress).toMatchObject({ requests: 1, bytes: 20 });
+    frame.end();
+    frame.addCall(5).end();
+    expect(admission.inProgress).toMatchObject({ requests: 0, bytes: 0 });
+  });
+
+  it('counts each of its calls as rejected', () => {
+    const { admission, telemetry } = createAdmission({ hasRoom: false });
+    const outcomes: unknown[] = [];
+    const note = (outcome: unknown) => void outcomes.push(outcome);
+    admission.admitRequest('write', 'shop', { isFrame: true }).awaitTurn(note, note, 40);
+    expect([outcomes, telemetry.counts.get('requests_rejected_total')]).toEqual([[overloaded], 40]);
+  });
+});
+
+describe('a client with a full batch of commands in progress', () => {
+  async function writeBehindBatch(action: (admission: Admission, queue: { isFailing: boolean }) => void) {
+    const clock = new ManualClock();
+    const workQueue = { hasRoom: () => true, isFailing: false };
+    const admission = new Admission(regionContext({ clock, log: {} as never }), { lifecycle, workQueue });
+    for (let count = 0; count < limitsDefault.batchItemsMax; count += 1) admission.beginCommand('shop');
+    const outcomes: Record<string, unknown> = {};
+    for (const [kind, client] of [
+      ['write', 'shop'],
+      ['read', 'shop'],
+      ['write', 'other'],
+    ] as const) {
+      const note = (outcome: unknown) => void (outcomes[`${kind} ${client}`] = outcome);
+      admission.admitRequest(kind, client).awaitTurn(() => note('started'), note);
+    }
+    await clock.advance(900);
+    expect(outcomes).toEqual({ 'read shop': 'started', 'write other': 'started' });
+    action(admission, workQueue);
+    await clock.advance(110);
+    return outcomes['write shop'];
+  }
+
+  it('has its next write rejected after a second, while reads and other clients continue', async () => {
+    expect(await writeBehindBatch(() => undefined)).toEqual(overloaded);
+  });
+
+  it('starts its next write when a command ends', async () => {
+    expect(await writeBehindBatch((admission) => admission.endCommand('shop'))).toBe('started');
+  });
+
+  it('starts its next write when the database is known to fail, which then gives the cause', async () => {
+    expect(await writeBehindBatch((_, queue) => (queue.isFailing = true))).toBe('started');
+  });
 });

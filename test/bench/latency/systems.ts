@@ -48,13 +48,15 @@ export const publishIntervalMillis = Number(
 const generatorOptions = ['--initial-old-space-size=1024', '--no-memory-reducer', '--max-semi-space-size=16'];
 
 const nodeWarmUp: WarmUp = { perSecond: 500, stepSeconds: 10, steadySteps: 1, stepsMin: 3, stepsMax: 12 };
+/** The second compiler of Java needs three minutes for a broker. */
+const kafkaWarmUp: WarmUp = { ...nodeWarmUp, stepsMin: 18, stepsMax: 24 };
 /** Java compiles for minutes, and its latency falls with pauses. */
 const javaWarmUp: WarmUp = { perSecond: 1_000, stepSeconds: 60, steadySteps: 2, stepsMin: 3, stepsMax: 10 };
 
 /** By the value of `--system`. */
 export const systems = {
   atoll: checkoutSystem('Atoll', repositoryRoot),
-  floor: { name: 'floor', warmUp: nodeWarmUp, start: startFloor },
+  floor: { name: 'floor', warmUp: kafkaWarmUp, start: startFloor },
   logical: { name: 'logical replication', warmUp: nodeWarmUp, start: startLogicalReplication },
   cassandra: { name: 'Cassandra', warmUp: javaWarmUp, roundsMax: 1, hasReads: true, start: startCassandra },
 } satisfies Readonly<Record<string, System>>;
@@ -63,8 +65,7 @@ export const systems = {
 export function checkoutSystem(name: string, root: string): System {
   return {
     name,
-    // Atoll has more code to compile. On two cores, its latency falls for about 50 s.
-    warmUp: { ...nodeWarmUp, stepsMin: 6 },
+    warmUp: kafkaWarmUp,
     hasReads: true,
     async start(context) {
       const [near, far] = await regionSettings(context, [context.servers.near, context.servers.far]);
