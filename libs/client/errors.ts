@@ -1,5 +1,5 @@
 import type { IncompleteWrite, Problem } from '@atoll/api/types.js';
-import type { ErrorCode } from '@atoll/core/errors.js';
+import { codeSays, type ErrorCode, type errorRows } from '@atoll/core/error-codes.js';
 
 /** Codes of a region, which docs/reference/errors.md explains, and of the client itself. */
 export type ClientErrorCode =
@@ -69,7 +69,7 @@ export class AtollError extends Error {
     { retryable, requestId, region, ...options }: AtollErrorOptions,
   ) {
     super(message, options);
-    this.code = code;
+    this.code = code satisfies keyof typeof errorRows;
     this.retryable = retryable;
     this.requestId = requestId;
     this.region = region;
@@ -137,18 +137,15 @@ export class OutcomeUnknown extends AtollError {
   }
 }
 
-/** After these errors, an earlier attempt of the same request may have taken effect. */
-const inconclusiveCodes: readonly ClientErrorCode[] = ['result_erased', 'client_closed'];
-
 /**
- * True for a retryable `AtollError` and for these codes, also inside other errors: as the `cause` of an
- * `HttpException` of Nest, or in an `AggregateError` or a `SuppressedError`.
+ * True for a retryable `AtollError` and for `client_closed` and `result_erased`, also inside other errors: as
+ * the `cause` of an `HttpException` of Nest, or in an `AggregateError` or a `SuppressedError`.
  */
 export function mayHaveTakenEffect(thrown: unknown): boolean {
   // The loop also visits the values that it adds, each once.
   const found = new Set([thrown]);
   for (const value of found) {
-    if (value instanceof AtollError && (value.retryable || inconclusiveCodes.includes(value.code)))
+    if (value instanceof AtollError && (value.retryable || codeSays(value.code, 'mayFollowEffect')))
       return true;
     const { cause, errors, error, suppressed } = (value ?? {}) as Record<string, unknown>;
     for (const inner of [cause, errors, error, suppressed].flat()) found.add(inner);

@@ -5,7 +5,7 @@
  */
 import { HttpException } from '@nestjs/common';
 import { AtollError } from '@atoll/client';
-import { inconclusiveCodes, isReplayedFailure, sessionContextOf } from '@atoll/client/internal';
+import { codeSays, isReplayedFailure, sessionContextOf } from '@atoll/client/internal';
 import { statusOf } from './atoll-exception.filter.js';
 import type { RequestScope } from './request-scope.js';
 
@@ -44,6 +44,6 @@ function isFinalStatus(status: unknown): boolean {
 
 /** The result of the check would be less exact than these errors. */
 function describesEarlierAttempt(error: unknown): boolean {
-  if (error instanceof AtollError && inconclusiveCodes.has(error.code)) return true;
+  if (error instanceof AtollError && codeSays(error.code, 'mimicsRejection')) return true;
   return isReplayedFailure(error) || isReplayedFailure((error as Error).cause);
 }

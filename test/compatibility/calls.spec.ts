@@ -11,7 +11,7 @@ import { methodOf } from '@atoll/adapters/grpc/peer-endpoint.js';
 import { nodeHashing as hashing } from '@atoll/adapters/system/hashing.js';
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
-import { errorCodes } from '@atoll/core/errors.js';
+import { errorCodes } from '@atoll/core/error-codes.js';
 import type { Hashing } from '@atoll/engine/ports/record-auth.js';
 import * as protocol from '@atoll/engine/protocol/messages.js';
 import {

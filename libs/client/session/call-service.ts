@@ -3,6 +3,7 @@
  * 401 of a retry says nothing about the first attempt. So each failure has an unknown outcome, unless the
  * caller has listed its status as a rejection.
  */
+import { codeSays } from '@atoll/core/error-codes.js';
 import { OutcomeUnknown } from '../errors.js';
 import type { CallHeaders } from './session-context.js';
 import { sessionContextOf, type Session } from './session.js';
@@ -40,20 +41,6 @@ export interface ServiceResponse {
  * retries its own calls.
  */
 export const callTimeoutMillis = 30_000;
-
-/**
- * These errors share their statuses with ordinary rejections, but can follow an attempt that has taken
- * effect.
- */
-export const inconclusiveCodes: ReadonlySet<unknown> = new Set([
-  'mutation_reused',
-  'mutation_expired',
-  'result_erased',
-  'invalid_session',
-  'session_lost_writes',
-  'entity_quarantined',
-  'wrong_region',
-]);
 
 /**
  * Calls another service with `fetch`. It sends `session.headersFor(purpose)`, and adds the token of the
@@ -130,7 +117,7 @@ export async function callService<T extends ServiceResponse>(
       const response = await send(headers);
       const { token, failure } = response;
       session.addToken(token, headers);
-      if (failure && (!rejections.includes(failure.status) || inconclusiveCodes.has(failure.code)))
+      if (failure && (!rejections.includes(failure.status) || codeSays(failure.code, 'mimicsRejection')))
         throw failure.cause;
       return response;
     } catch (cause) {

@@ -12,7 +12,8 @@ import type { StoredEvent, EntityRef } from '@atoll/core/events/event.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
-import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { codeSays } from '@atoll/core/error-codes.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { Clock } from '../ports/clock.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
@@ -87,21 +88,13 @@ export function unansweredError(): OperatingError {
   return new OperatingError('deadline_exceeded', `no response in time; ${advice}`);
 }
 
-/** Errors that do not claim that the command has no effect. */
-const leavesOutcomeOpen: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'deadline_exceeded',
-  'unavailable',
-  'internal',
-  'mutation_reused',
-]);
-
 /**
  * The error of a command whose last attempt was rejected after an earlier one got no answer. The earlier
  * attempt may still be in progress, and succeed when the escrow or the events arrive that the last one
  * needed.
  */
 export function asUnknownOutcome(last: OperatingError): OperatingError {
-  if (leavesOutcomeOpen.has(last.code)) return last;
+  if (codeSays(last.code, 'leavesCommandOpen')) return last;
   const detail = `a process that received the command did not respond; ${advice}. Error of the last attempt: ${last.message}`;
   return new OperatingError('unavailable', detail, { cause: last });
 }

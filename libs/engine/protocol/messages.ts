@@ -22,7 +22,8 @@ import {
 } from '@atoll/core/encoding/codec.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { errorCodes, OperatingError } from '@atoll/core/errors.js';
+import { errorCodes } from '@atoll/core/error-codes.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { entityIdLengthMax, eventDepthMax, isFieldKey } from '@atoll/core/events/event-codec.js';
 import { fieldKeyLengthMax, type FieldKey } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';

@@ -1,3 +1,4 @@
+import { codeSays } from '@atoll/core/error-codes.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { Clock } from '../ports/clock.js';
 import type { Telemetry } from '../ports/telemetry.js';
@@ -40,9 +41,6 @@ export function auditLog(telemetry: Pick<Telemetry, 'log'>): Audit {
   return (line) => telemetry.log('audit', `${line.action}: ${line.outcome}`, { ...line });
 }
 
-/** The errors after which it is unknown whether the action took effect. */
-const unknownOutcomes: ReadonlySet<ErrorCode> = new Set(['deadline_exceeded', 'unavailable', 'internal']);
-
 /**
  * Executes an operator's action, and writes an audit line before and after it. The first line shows actions
  * that a crash interrupted. A dry run writes only the second.
@@ -64,7 +62,7 @@ export async function audited<T>(
   } catch (thrown) {
     const error = toClientError(thrown);
     const code = error instanceof OperatingError ? error.code : 'internal';
-    const outcome = unknownOutcomes.has(code) ? 'unknown' : 'rejected';
+    const outcome = codeSays(code, 'leavesActionOpen') ? 'unknown' : 'rejected';
     audit({ ...line, outcome, code, millis: elapsedMillis() });
     throw error;
   }

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, v
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import type { OperationName } from '@atoll/api/operations.js';
 import { parseDot } from '@atoll/core/clocks/dot.js';
-import { errorCodes, type ErrorCode } from '@atoll/core/errors.js';
+import { errorCodes, type ErrorCode } from '@atoll/core/error-codes.js';
 import type { RegionFact } from '@atoll/core/lifecycle/region-state.js';
 import type { ReaderParts } from '@atoll/engine/reads/reader.js';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';

@@ -1,14 +1,7 @@
+import { codeSays } from '@atoll/core/error-codes.js';
 import { AtollError } from '../../errors.js';
 import { classifyFailure } from '../../retry.js';
 import { cutOffLeaderOf } from '../../routing/leader-detours.js';
-
-/** A region gives these errors before it looks for an earlier attempt. */
-const codesBeforeLookup: ReadonlySet<string> = new Set([
-  'unauthenticated',
-  'permission_denied',
-  'wrong_region',
-  'mutation_expired',
-]);
 
 /** The failed attempts of one command. */
 export class WriteAttempts {
@@ -29,7 +22,7 @@ export class WriteAttempts {
     if (mayHaveExecuted && error.code !== 'no_majority') {
       this.mayHaveStored.add(region);
       this.uncertainError = error;
-    } else if (!retryable && !codesBeforeLookup.has(error.code)) this.mayHaveStored.delete(region);
+    } else if (!retryable && !codeSays(error.code, 'precedesLookup')) this.mayHaveStored.delete(region);
     if (this.ownError?.retryable !== false) this.ownError = error;
   }
 
