@@ -146,11 +146,11 @@ export default defineConfig<OxlintConfig>({
       files: ['libs/client/**/*.ts'],
       excludeFiles: [
         ...specs,
-        'libs/client/clock.ts',
+        'libs/client/base/clock.ts',
         'libs/client/live/**',
         // They own sockets.
-        'libs/client/http/http-connection.ts',
-        'libs/client/session/call-service.ts',
+        'libs/client/connection/http-connection.ts',
+        'libs/client/face/call-service.ts',
       ],
       rules: noOwnTimers,
     },

@@ -1,6 +1,6 @@
 /**
  * Marks the objects that the sender of a request or message has chosen, so that no write takes one as an
- * operator (`libs/client/session/received-objects.ts`).
+ * operator (`libs/client/base/received-objects.ts`).
  */
 import { markReceived } from '@atoll/client/internal';
 import type { GrpcCall } from './grpc-server-call.js';

@@ -62,6 +62,7 @@ describe('folder rules', () => {
     ['libs/adapters/imports-nothing-there.ts', 'resolvable'],
     ['libs/schema/imports-adapter.ts', 'schema-imports-only-core'],
     ['libs/client/imports-adapter.ts', 'client-keeps-to-its-layer'],
+    ['libs/client/connection/imports-session.ts', 'client-imports-downwards'],
     ['libs/client/imports-live.ts', 'browsers-are-optional'],
     ['libs/api/imports-adapter.ts', 'api-keeps-to-its-layer'],
     ['apps/region/imports-memory.ts', 'production-stores-its-data'],

@@ -67,7 +67,7 @@ const client: Reference = {
   sections: [
     {
       title: 'Connecting',
-      names: { 'libs/client/connect-atoll.ts': ['connectAtoll', 'AtollOptions', 'AtollClient'] },
+      names: { 'libs/client/face/connect-atoll.ts': ['connectAtoll', 'AtollOptions', 'AtollClient'] },
     },
     {
       title: 'Sessions',
@@ -75,23 +75,23 @@ const client: Reference = {
         'A session reads its own writes, in every region. It has the methods of `SessionApi`, and one property for each entity type.',
       names: {
         'libs/client/session/session-context.ts': ['SessionOptions'],
-        'libs/client/request-ids.ts': ['RetryableRequest'],
-        'libs/client/session/session.ts': ['SessionApi'],
-        'libs/client/mutation-id.ts': ['newMutationId'],
-        'libs/client/session/call-service.ts': ['callHttp', 'HttpCallOptions'],
+        'libs/client/request/request-ids.ts': ['RetryableRequest'],
+        'libs/client/face/session.ts': ['SessionApi'],
+        'libs/client/request/mutation-id.ts': ['newMutationId'],
+        'libs/client/face/call-service.ts': ['callHttp', 'HttpCallOptions'],
       },
     },
     {
       title: 'The entities of a type',
       introduction: 'These are the methods of `session.cart`, if `cart` is a type of the schema.',
-      names: { 'libs/client/session/entities.ts': ['EntityApi'] },
+      names: { 'libs/client/face/entities.ts': ['EntityApi'] },
     },
     {
       title: 'Transaction functions',
       introduction: '`tx` has the methods of `TransactionApi`, and one property for each strong type.',
       names: {
-        'libs/client/session/session.ts': ['TransactionApi'],
-        'libs/client/session/transactions/transaction-api.ts': ['TransactionEntities', 'TransactionOptions'],
+        'libs/client/face/session.ts': ['TransactionApi'],
+        'libs/client/features/transactions/transaction-api.ts': ['TransactionEntities', 'TransactionOptions'],
       },
     },
     {
@@ -107,11 +107,11 @@ const client: Reference = {
           'Page',
           'EntityPage',
         ],
-        'libs/client/session/selection.ts': ['Select', 'Selection', 'AnyOf'],
-        'libs/client/session/include.ts': ['Include', 'Included'],
-        'libs/client/session/query/queries.ts': ['QueryOptions', 'QueryPage'],
-        'libs/client/session/query/followed-query.ts': ['LiveList'],
-        'libs/client/session/entities.ts': ['PageSize', 'FollowOptions', 'Changed'],
+        'libs/client/base/selection.ts': ['Select', 'Selection', 'AnyOf'],
+        'libs/client/features/query/include.ts': ['Include', 'Included'],
+        'libs/client/features/query/queries.ts': ['QueryOptions', 'QueryPage'],
+        'libs/client/features/query/followed-query.ts': ['LiveList'],
+        'libs/client/face/entities.ts': ['PageSize', 'FollowOptions', 'Changed'],
       },
     },
     {
@@ -121,30 +121,30 @@ const client: Reference = {
           ...['Conditions', 'Basis', 'WaitOptions', 'Note', 'Purpose', 'Restoring', 'Annotated'],
           ...['Returning', 'Written', 'EntityChange'],
         ],
-        'libs/client/session/batch.ts': ['BatchOptions'],
-        'libs/client/session/entities.ts': ['RestoreOptions'],
-        'libs/client/session/operations-of.ts': ['serverTime'],
-        'libs/client/session/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
-        'libs/client/session/stock/take-units.ts': ['Units'],
-        'libs/client/session/stock/attempt-work.ts': ['UnitSteps'],
-        'libs/client/session/stock/with-reservation.ts': ['ReservedUnits', 'ReservationSteps'],
+        'libs/client/features/batch.ts': ['BatchOptions'],
+        'libs/client/face/entities.ts': ['RestoreOptions'],
+        'libs/client/base/operations-of.ts': ['serverTime'],
+        'libs/client/face/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
+        'libs/client/features/stock/take-units.ts': ['Units'],
+        'libs/client/features/stock/attempt-work.ts': ['UnitSteps'],
+        'libs/client/features/stock/with-reservation.ts': ['ReservedUnits', 'ReservationSteps'],
       },
     },
     {
       title: 'Public topics',
       names: {
-        'libs/client/published-event.ts': ['topicOf'],
+        'libs/client/face/published-event.ts': ['topicOf'],
         'libs/core/events/published-event.ts': ['PublishedRecord', 'PublishedChange'],
       },
     },
     {
       title: 'Errors',
       names: {
-        'libs/client/errors.ts': [
+        'libs/client/base/errors.ts': [
           ...['AtollError', 'ClientErrorCode', 'RequestRejected', 'NoResponse', 'OutcomeUnknown'],
           ...['incompleteWrite', 'isBadGateway'],
         ],
-        'libs/client/session/batch.ts': ['BatchFailed'],
+        'libs/client/features/batch.ts': ['BatchFailed'],
       },
     },
     {
@@ -211,7 +211,7 @@ it('the main exports and all merge policies have an example', () => {
 });
 
 it('a reference fails if it drops the type of an option', () => {
-  const sections = [{ title: 'Writes', names: { 'libs/client/session/entities.ts': ['RestoreOptions'] } }];
+  const sections = [{ title: 'Writes', names: { 'libs/client/face/entities.ts': ['RestoreOptions'] } }];
   expect(() => renderReference({ ...client, sections })).toThrow(/does not describe them: .*\bPurpose\b/);
 });
 

@@ -182,7 +182,7 @@ describe.concurrent(
 
     it('have their sources in their source maps', async () => {
       const map = await readFile(join(service, 'node_modules/@atoll/client/dist/errors.js.map'), 'utf8');
-      expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/errors.ts')]);
+      expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/base/errors.ts')]);
     });
 
     it('start regions in memory and with servers, which merge the writes of a network partition', async () => {

@@ -1,8 +1,14 @@
 /** The part of `@atoll/client/admin` that needs no module of Node. The console uses it. */
-export { bodyOf, type AcksOptions, type ApiCall, type CallOptions, type WriteOptions } from '../api-call.js';
-export { AtollError, NoResponse, RequestRejected } from '../errors.js';
-export { newMutationId } from '../mutation-id.js';
-export * from '../region-calls.js';
+export {
+  bodyOf,
+  type AcksOptions,
+  type ApiCall,
+  type CallOptions,
+  type WriteOptions,
+} from '../connection/api-call.js';
+export { AtollError, NoResponse, RequestRejected } from '../base/errors.js';
+export { newMutationId } from '../request/mutation-id.js';
+export * from '../region/region-calls.js';
 export * from './operations.js';
 export * from './health.js';
 export * from './diagnosis/diagnose.js';
@@ -11,5 +17,5 @@ export type { FailedRegion, RegionReport, RunningRegion } from './diagnosis/regi
 export * from './unfinished-operations.js';
 export { handOverAll } from './hand-over-all.js';
 export * from './verify.js';
-export * from '../restore/restore-side.js';
-export { unchangedFieldsInBrowser } from '../restore/compared-fields.js';
+export * from '../features/restore/restore-side.js';
+export { unchangedFieldsInBrowser } from '../features/restore/compared-fields.js';

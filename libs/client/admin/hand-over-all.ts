@@ -1,5 +1,5 @@
 import { handOver, readVoters, readTopology, type AdminClient, type HandoverResult } from './operations.js';
-import { NoResponse } from '../errors.js';
+import { NoResponse } from '../base/errors.js';
 import { findProblems } from './health.js';
 
 /**

@@ -7,7 +7,7 @@ import {
   type Topology,
 } from './operations.js';
 import { describeSteps, explainsSilence, type UnfinishedOperation } from './unfinished-operations.js';
-import { NoResponse } from '../errors.js';
+import { NoResponse } from '../base/errors.js';
 
 /** A region that has sent no heartbeat for this time is out of contact. Heartbeats are sent every 250 ms. */
 const silenceMillisMax = 3_000;

@@ -3,8 +3,8 @@
  * instead.
  */
 export * from './browser.js';
-export { awaitConvergence, NotConverged, type QuarantinedEvents } from '../convergence.js';
-export type { Feed } from '../feeds/open-feed.js';
-export type { ExpectedDeployment } from '../http/http-connection.js';
-export { createRegionClient, type RegionClient, type RegionClientOptions } from '../region-client.js';
+export { awaitConvergence, NotConverged, type QuarantinedEvents } from '../failover/convergence.js';
+export type { Feed } from '../region/open-feed.js';
+export type { ExpectedDeployment } from '../connection/http-connection.js';
+export { createRegionClient, type RegionClient, type RegionClientOptions } from '../region/region-client.js';
 export type * from '@atoll/api/types.js';

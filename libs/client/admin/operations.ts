@@ -1,9 +1,9 @@
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { EntityRef } from '@atoll/api/types.js';
-import { newMutationId } from '../mutation-id.js';
-import type { RegionCalls } from '../region-calls.js';
-import { retryCall } from '../retry.js';
+import { newMutationId } from '../request/mutation-id.js';
+import type { RegionCalls } from '../region/region-calls.js';
+import { retryCall } from '../failover/retry.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
 

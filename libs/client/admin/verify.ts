@@ -1,7 +1,7 @@
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
-import { pagesOf } from '../pages.js';
-import { retryCall } from '../retry.js';
+import { pagesOf } from '../failover/pages.js';
+import { retryCall } from '../failover/retry.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */

@@ -1,8 +1,8 @@
 import type { ChangeNotification, FeedQuery } from '@atoll/api/types.js';
-import { AtollError } from '../errors.js';
-import type { Failover } from '../failover.js';
-import type { Feed } from './open-feed.js';
-import type { RegionClient } from '../region-client.js';
+import { AtollError } from '../base/errors.js';
+import type { Failover } from '../failover/failover.js';
+import type { Feed } from '../region/open-feed.js';
+import type { RegionClient } from '../region/region-client.js';
 import { missesDeletes } from './relist.js';
 
 /** A region that sends no change for this time is asked whether it still serves. */

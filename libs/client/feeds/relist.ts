@@ -1,8 +1,8 @@
-import { RequestRejected } from '../errors.js';
-import type { Failover } from '../failover.js';
-import { pagesOf } from '../pages.js';
-import { readInParts } from '../read-in-parts.js';
-import type { RegionClient } from '../region-client.js';
+import { RequestRejected } from '../base/errors.js';
+import type { Failover } from '../failover/failover.js';
+import { pagesOf } from '../failover/pages.js';
+import { readInParts } from '../region/read-in-parts.js';
+import type { RegionClient } from '../region/region-client.js';
 
 const overloadPauseMillis = 500;
 

@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ChangeNotification } from '@atoll/api/types.js';
-import type { Failover } from '../failover.js';
-import type { RegionClient } from '../region-client.js';
+import type { Failover } from '../failover/failover.js';
+import type { RegionClient } from '../region/region-client.js';
 import { followChanges } from './follow-changes.js';
 
 /**

@@ -1,9 +1,9 @@
 import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
-import { invalidRequest } from '../errors.js';
-import { operationsOf } from '../session/operations-of.js';
-import { rejectUndefined } from '../session/query/reject-undefined.js';
+import { invalidRequest } from '../base/errors.js';
+import { operationsOf } from '../base/operations-of.js';
+import { rejectUndefined } from '../base/reject-undefined.js';
 import type { Entity } from './entity/entity.js';
 import type { Environment } from './environment.js';
 import type { List } from './list/list.js';

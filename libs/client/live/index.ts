@@ -3,8 +3,8 @@ import { createBrowserEnvironment, type LiveOptions } from './browser.js';
 import { createLive } from './create-live.js';
 import type { Live } from './types.js';
 
-export { AtollError } from '../errors.js';
-export { serverTime } from '../session/operations-of.js';
+export { AtollError } from '../base/errors.js';
+export { serverTime } from '../base/operations-of.js';
 export type { LiveOptions } from './browser.js';
 export type { Subscribable } from './observable.js';
 export type * from './types.js';

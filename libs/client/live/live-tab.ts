@@ -1,5 +1,5 @@
 import type { EntityRef, Seen } from '@atoll/api/types.js';
-import { AtollError, invalidRequest } from '../errors.js';
+import { AtollError, invalidRequest } from '../base/errors.js';
 import { createAppSchema } from './app-schema.js';
 import { cached } from './cached.js';
 import type { Change, Creation } from './entity/change.js';

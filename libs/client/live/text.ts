@@ -3,7 +3,7 @@ import * as Y from 'yjs';
 import type { EntityRef } from '@atoll/api/types.js';
 import { encodeBase64 } from '@atoll/core/encoding/base64.js';
 import type { EntityOperation } from '@atoll/schema';
-import { AtollError } from '../errors.js';
+import { AtollError } from '../base/errors.js';
 import { origins } from './create-live.js';
 import { isInVersion, isPending, updatesOf } from './entity/change.js';
 import { creationOf } from './entity/creations.js';

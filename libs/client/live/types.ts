@@ -1,6 +1,6 @@
 import type { ConflictPlace, EntityRef } from '@atoll/api/types.js';
 import type { Atoll, EntityOperation, EntityUpdate, EntityValue, IndexName } from '@atoll/schema';
-import type { FieldList, QueryArguments, Select, Selected } from '../session/selection.js';
+import type { FieldList, QueryArguments, Select, Selected } from '../base/selection.js';
 import type { Subscribable } from './observable.js';
 import type { StoredRejection } from './entity/record.js';
 

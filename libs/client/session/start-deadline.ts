@@ -1,5 +1,5 @@
-import { AtollError } from '../errors.js';
-import type { Failover } from '../failover.js';
+import { AtollError } from '../base/errors.js';
+import type { Failover } from '../failover/failover.js';
 
 /** @throws AtollError `deadline_exceeded` */
 export type CheckDeadline = () => void;

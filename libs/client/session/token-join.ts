@@ -4,12 +4,12 @@
  * covers several, so the session asks one.
  */
 import { parseSessionTokens } from '@atoll/api/header-values.js';
-import type { CallOptions } from '../api-call.js';
-import { startTimeLimit } from '../clock.js';
-import { AtollError } from '../errors.js';
-import type { Failover } from '../failover.js';
-import type { RegionClient } from '../region-client.js';
-import type { RegionTypes } from '../region-types.js';
+import type { CallOptions } from '../connection/api-call.js';
+import { startTimeLimit } from '../base/clock.js';
+import { AtollError } from '../base/errors.js';
+import type { Failover } from '../failover/failover.js';
+import type { RegionClient } from '../region/region-client.js';
+import type { RegionTypes } from '../failover/region-types.js';
 import type { SessionTokens } from './session-tokens.js';
 
 /** The time for all requests of one join. */

@@ -1,0 +1,3 @@
+import { seen } from '../session/seen.js';
+
+export const wrong = seen;
