@@ -6,7 +6,7 @@ import { counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll
 import { useTwoRegions } from './two-regions.js';
 
 let merges = 0;
-const merge = (values: readonly string[]): string => {
+const merge = (values: readonly (string | null)[]): string => {
   merges += 1;
   return values.toSorted().join('+');
 };

@@ -51,7 +51,6 @@ export function clientRules({
         admittedCalls.set(metadata, { caller, admitted });
         const ticket: CallTicket = {
           addBytes: (bytes) => admitted.addBytes(bytes),
-          bodyReceived: () => admitted.bodyReceived(),
           end() {
             inProgress.delete(ticket);
             admitted.end();

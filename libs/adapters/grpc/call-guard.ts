@@ -35,7 +35,7 @@ export interface CallTicket {
    */
   addBytes(bytes: number): void;
   /** A message is complete. */
-  bodyReceived(): void;
+  bodyReceived?(): void;
   /** The call has ended. Further calls do nothing. */
   end(): void;
 }
@@ -125,7 +125,7 @@ class GuardedCall {
       onReceiveMetadata: (metadata, pass) => this.accept(metadata, () => pass(metadata)),
       onReceiveMessage: (message: unknown, pass) => {
         if (message instanceof OperatingError) return this.reject(message);
-        this.ticket?.bodyReceived();
+        this.ticket?.bodyReceived?.();
         pass(message);
       },
       onReceiveHalfClose: (pass) => {

@@ -21,7 +21,7 @@ export function publicRules(): ServiceRules {
       }
       callsOf.set(connection, calls + 1);
       const end = (): void => void callsOf.set(connection, (callsOf.get(connection) ?? 1) - 1);
-      const ticket = { addBytes: () => undefined, bodyReceived: () => undefined, end };
+      const ticket = { addBytes: () => undefined, end };
       return { ticket, messageBytesMax: publicMessageBytesMax, isAnonymous: true };
     },
     statusOf: plainStatus,

@@ -10,8 +10,7 @@
  *      └──────────── it reaches the leader ─────┘
  * ```
  */
-import type { Problem } from '@atoll/api/types.js';
-import { RequestRejected, type AtollError } from '../base/errors.js';
+import type { AtollError } from '../base/errors.js';
 import { cutOffLeaderOf } from '../base/outcome.js';
 
 /**

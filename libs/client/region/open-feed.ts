@@ -7,7 +7,7 @@ import { startTimeLimit, type Clock } from '../base/clock.js';
 import { NoResponse, RequestRejected } from '../base/errors.js';
 import type { HttpStream } from '../connection/http-connection.js';
 import type { HttpCall, TimedConnection } from '../connection/timed-connection.js';
-import type { ChangeNotification, FeedQuery, Problem } from '@atoll/api/types.js';
+import type { ChangeNotification, FeedQuery } from '@atoll/api/types.js';
 
 /**
  * The notifications of a running change feed, to be read once. It ends when it is stopped, or the connection

@@ -210,16 +210,14 @@ export class WorkQueue {
    * put back, and would not wait much longer than half a second. Clients share the queue fairly.
    *
    * @param client name of its access token; '' for the region itself
-   * @param ahead estimate of the commands in admitted requests of the client that are not queued yet. It
-   *   applies only while the queue is congested.
    */
-  hasRoom(client = '', { bytes = 0, ahead = 0 } = {}): boolean {
+  hasRoom(client = '', { bytes = 0 } = {}): boolean {
     const { commandQueueMax, commandQueueBytesMax } = this.limits;
     const { queuedCommands, queuedCommandBytes } = this;
     const own = queuedCommands.of(client) + 1;
     let commands = queuedCommands.total + 1;
     const congestedMax = this.congestion.lengthMax(this.clock.monotonicMillis());
-    if (!isWithinShare(own + ahead, commands + ahead, congestedMax)) return false;
+    if (!isWithinShare(own, commands, congestedMax)) return false;
     // A command that is larger than the limit fits into an empty queue.
     const added = Math.min(bytes, commandQueueBytesMax);
     let commandBytes = queuedCommandBytes.total + added;

@@ -95,45 +95,6 @@ describe('admission of requests', () => {
     admission.admitRequest('read', 'shop');
   });
 
-  it('estimates the commands of incomplete requests by the average size of recent ones', () => {
-    const expected: number[] = [];
-    const workQueue = {
-      hasRoom: (_client?: string, { ahead = 0 } = {}) => expected.push(Math.round(ahead / 10) * 10) > 0,
-    };
-    const many = { ...limits, requestsMax: 1_000, commandsMax: 1_000 };
-    const admission = new Admission(regionContext({ limits: many }), { workQueue, lifecycle });
-    for (let at = 0; at < 1_000; at += 1) {
-      const request = admission.admitRequest('write', 'shop');
-      request.bodyReceived();
-      request.bodyReceived();
-      for (let command = 0; command < 50; command += 1) {
-        admission.beginCommand('shop');
-        admission.endCommand('shop');
-      }
-      request.end();
-    }
-    const [first, second] = [0, 1, 2].map(() => admission.admitRequest('write', 'shop'));
-    expect(expected.slice(-3)).toEqual([0, 50, 100]);
-    first!.bodyReceived();
-    second!.end();
-    second!.bodyReceived();
-    admission.admitRequest('write', 'shop');
-    expect(expected.at(-1)).toBe(50);
-  });
-
-  it('does not count commands of the process itself towards that average', () => {
-    const expected: number[] = [];
-    const workQueue = { hasRoom: (_client?: string, { ahead = 0 } = {}) => expected.push(ahead) > 0 };
-    const many = { ...limits, requestsMax: 10, commandsMax: 10 };
-    const admission = new Admission(regionContext({ limits: many }), { workQueue, lifecycle });
-    for (let command = 0; command < 10_000; command += 1) {
-      admission.beginCommand('shop');
-      admission.endCommand('shop');
-    }
-    for (let at = 0; at < 3; at += 1) admission.admitRequest('write', 'shop');
-    expect(expected).toEqual([0, 1, 2]);
-  });
-
   it('limits the commands in progress, and counts a rejection by the queue', () => {
     const { admission, telemetry } = createAdmission();
     admission.beginCommand('shop');
@@ -148,7 +109,7 @@ it('starts the request of an operator at once, and those of clients in the next 
   const clock = new ManualClock();
   const admission = new Admission(regionContext({ clock, log: {} as never }), {
     lifecycle,
-    workQueue: { hasRoom: () => true },
+    workQueue: { hasRoom: () => true, isFailing: false },
   });
   const started: string[] = [];
   const [read] = (['read', 'write', 'operate'] as const).map((kind) => {
@@ -188,6 +149,24 @@ describe('a frame', () => {
     admission.admitRequest('write', 'shop', { isFrame: true }).awaitTurn(note, note, 40);
     expect([outcomes, telemetry.counts.get('requests_rejected_total')]).toEqual([[overloaded], 40]);
   });
+});
+
+it('holds an admitted write unparsed while the command queue has no room', async () => {
+  const clock = new ManualClock();
+  let hasRoom = true;
+  const workQueue = { hasRoom: () => hasRoom, isFailing: false };
+  const admission = new Admission(regionContext({ clock }), { lifecycle, workQueue });
+  const outcomes: string[] = [];
+  admission.admitRequest('write', 'shop').awaitTurn(
+    () => outcomes.push('started'),
+    () => outcomes.push('rejected'),
+  );
+  hasRoom = false;
+  await clock.advance(500);
+  expect(outcomes).toEqual([]);
+  hasRoom = true;
+  await clock.advance(5);
+  expect(outcomes).toEqual(['started']);
 });
 
 describe('a client with a full batch of commands in progress', () => {
