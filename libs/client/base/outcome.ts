@@ -31,3 +31,8 @@ export function cutOffLeaderOf(error: unknown): string | undefined {
   if (!(error instanceof RequestRejected) || error.code !== 'not_leader') return undefined;
   return (error.problem as Problem & { readonly leader?: string }).leader;
 }
+
+/** Whether the queue of this client has rejected the call. That does not show that the region is alive. */
+export function isOfOwnQueue(error: AtollError): boolean {
+  return error instanceof RequestRejected && error.problem.limit === 'queue';
+}

@@ -27,7 +27,7 @@ function findCallSite(): string | undefined {
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   const frames = String(stack).matchAll(/^\s+at (?:async )?(?:.*? \()?(.+:\d+:\d+)\)?$/gm);
   const [own = '', ...callers] = [...frames].map(([, site = '']) => site);
-  // This code lies in the top directory of the client. The CommonJS build can move it to `chunks`.
-  const directory = own.replace(/(chunks[\\/])?[^\\/]*$/, '');
+  // This code lies in `base`. The CommonJS build moves it to the top directory of the client, or to `chunks`.
+  const directory = own.replace(/((base|chunks)[\\/])?[^\\/]*$/, '');
   return callers.find((site) => !site.startsWith(directory) && !/^node:|[\\/]node_modules[\\/]/.test(site));
 }

@@ -30,7 +30,7 @@ export interface QueueOptions {
   /** New calls fail while the region has held up the oldest queued call for longer. */
   readonly queueMillis: number;
   readonly shareRequests: boolean;
-  /** The time limits of a request whose longest call waits so long in the region. */
+  /** The time limits of a request whose longest call waits this long in the region. */
   readonly limitsFor: (maxWaitMillis: number) => Pick<HttpCall, 'timeoutMillis' | 'silenceMillis'>;
   readonly onResponse: (headers: HttpResponse['headers']) => void;
   readonly onProgress: () => void;
@@ -54,6 +54,8 @@ const limitsByForm = {
 };
 export type LaneForm = keyof typeof limitsByForm;
 
+/** A reported wait counts up to this time, and for this long. Afterwards, the process may hang. */
+const reportMillisMax = 1_000;
 /** The memory of all calls of a lane, queued or in flight. */
 const bytesMax = 128 * 1024 * 1024;
 /** The memory of a call with its promises, besides its text. */
@@ -70,7 +72,7 @@ interface Entry {
   /** 0 once the call has ended. */
   bytes: number;
   readonly queuedMillis: number;
-  /** `heldMillis` of the lane then. */
+  /** The lane's `heldMillis` when the call was queued. */
   readonly heldMillis: number;
   readonly resolve: (body: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -116,7 +118,8 @@ export class CallLane {
       const queuedMillis = context.clock.monotonicMillis();
       const { queueMillis } = context.options;
       const bytes = callBytes + 2 * length;
-      if (this.bytes === 0) this.reportedMillis = 0;
+      if (this.bytes === 0 || queuedMillis - this.counted.untilMillis > reportMillisMax)
+        this.reportedMillis = 0;
       const oldest = this.places.length > 0 ? queued[0] : undefined;
       if (oldest && this.ageOf(oldest, queuedMillis) + this.reportedMillis > queueMillis)
         return reject(this.overloaded(`they have waited more than ${queueMillis} ms`));
@@ -163,14 +166,14 @@ export class CallLane {
   }
 
   private abort(signal: AbortSignal): void {
-    const isLeft = (entry: Entry, wasSent: boolean): boolean => {
+    const failOrKeep = (entry: Entry, wasSent: boolean): boolean => {
       if (entry.call.signal === signal) this.fail(entry, this.noResponse(messageOf(signal.reason), wasSent));
       return entry.bytes > 0;
     };
-    this.queued = this.queued.filter((entry) => isLeft(entry, entry.wasSent));
+    this.queued = this.queued.filter((entry) => failOrKeep(entry, entry.wasSent));
     if (this.queued.length === 0) this.cancelPump?.();
     for (const [{ entries }, abort] of this.frames)
-      if (entries.some(isOpen) && entries.filter((entry) => isLeft(entry, true)).length === 0)
+      if (entries.some(isOpen) && entries.filter((entry) => failOrKeep(entry, true)).length === 0)
         abort.abort(signal.reason);
   }
 
@@ -238,8 +241,9 @@ export class CallLane {
           options.onResponse(headers);
           if (headers['content-type']?.startsWith(linesMediaType)) options.onProgress();
           this.release(request);
-          this.reportedMillis = Number(headers[queuedHeader]) || 0;
-          this.noteHeld(this.reportedMillis);
+          const reportedMillis = Number(headers[queuedHeader]) || 0;
+          this.reportedMillis = Math.min(reportedMillis, reportMillisMax);
+          this.noteHeld(reportedMillis);
         },
         onLine: (line) => this.receiveLine(request, line),
       })
@@ -259,7 +263,7 @@ export class CallLane {
     this.schedule();
   }
 
-  /** Requests wait side by side, so no moment counts twice. */
+  /** Adds the wait for a response to `heldMillis`. Overlapping waits count once. */
   private noteHeld(reportedMillis: number): void {
     const { clock, options } = this.context;
     const last = this.counted;

@@ -178,6 +178,19 @@ describe('the queue of the client', () => {
     expect(new Set(failures.map(({ code }) => code))).toEqual(new Set(['overloaded']));
   });
 
+  it('takes calls again a second after a process has reported a long wait, because it may hang', async () => {
+    const { write, failures, open } = startQueue();
+    write(20 * 64);
+    [...open][0]?.take(400);
+    await advance(200);
+    write(1);
+    await advance(801);
+    expect(failures.splice(0)).toMatchObject([{ code: 'overloaded' }]);
+    write(1);
+    await advance(0);
+    expect(failures).toEqual([]);
+  });
+
   it('is bounded in memory', async () => {
     const { write, failures } = startQueue();
     write(100, {}, 'x'.repeat(1_000_000));

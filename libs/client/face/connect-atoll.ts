@@ -49,9 +49,9 @@ export interface AtollOptions {
    */
   readonly direct?: boolean;
   /**
-   * Calls wait in the client while a process is busy. New calls fail at once with `overloaded` while that
-   * process has held up the oldest for this time, in milliseconds. The time in which your own process
-   * computes does not count. Default 500.
+   * Calls wait in the client while a process is busy. New calls fail at once with `overloaded` while the wait
+   * of the oldest, together with the wait that the process reports, exceeds this time in milliseconds. The
+   * time in which your own process computes does not count. Default 500.
    */
   readonly queueMillis?: number;
   /**

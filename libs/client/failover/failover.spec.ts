@@ -3,6 +3,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { RequestRejected } from '../base/errors.js';
 import { combineRegions, contextOf } from '../face/connect-atoll.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { createRegionClient, type RegionClient } from '../region/region-client.js';
@@ -186,4 +187,16 @@ it('keeps an open feed when the watch that it began with ends another call', asy
   expect(changes.mock.calls[0]?.[1]?.signal?.aborted).toBe(false);
   atoll.close();
   await next;
+});
+
+it('leaves a region that hangs, while its own queue rejects further calls', async () => {
+  const { eu, failover, call } = await connect({ hasOtherRegion: true });
+  const attempt = await call();
+  await eu.next(300);
+  const problem = { code: 'overloaded', retryable: true, limit: 'queue' } as never;
+  await expect(failover.call(() => Promise.reject(new RequestRejected(problem)))).rejects.toThrow(
+    'overloaded',
+  );
+  await vi.advanceTimersByTimeAsync(300);
+  expect(attempt.aborted).toBe(true);
 });

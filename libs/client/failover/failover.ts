@@ -3,7 +3,7 @@ import { NoResponse, RequestRejected, type AtollError } from '../base/errors.js'
 import { distantHealthMillisMax } from '../connection/health-timeout.js';
 import type { RegionClient } from '../region/region-client.js';
 import { wasSentInVain } from './retry-decision.js';
-import { classifyFailure, cutOffLeaderOf, showsRegionDown } from '../base/outcome.js';
+import { classifyFailure, cutOffLeaderOf, isOfOwnQueue, showsRegionDown } from '../base/outcome.js';
 import { retryAfter, type RetryOptions } from './retry.js';
 import { CatchUp } from './catch-up.js';
 import { LeaderDetours, type DetourCall } from './leader-detours.js';
@@ -119,8 +119,9 @@ interface Call<T> {
   readonly regions: readonly string[];
   readonly detour: DetourCall | undefined;
   readonly beganMillis: number;
-  /** The regions in which a watch has ended an attempt, and how often the call has returned to one. */
+  /** The regions in which a watch has ended an attempt. */
   abandoned: readonly Target[];
+  /** How often the call has returned to one of them. */
   returns: number;
 }
 
@@ -306,7 +307,7 @@ export class Failover {
     if (error instanceof ProcessFailed) return;
     detour?.failed(target.client.region, error);
     if (showsRegionDown(error)) target.isDown = true;
-    else target.responses += 1;
+    else if (!isOfOwnQueue(error)) target.responses += 1;
     if (!wasSentInVain(error)) return;
     const isFailover = isFirst && error instanceof NoResponse && !this.failoverBudget.isSpent;
     (isFailover ? this.failoverBudget : this.retryBudget).failed();
@@ -456,7 +457,10 @@ export class Failover {
       // Each health request opens a connection. A busy region must not get one for each slow call.
       watch.cancel = this.clock.after(
         millis,
-        () => void this.check(target.client, this.options.connectMillis).then(decide),
+        () =>
+          void this.check(target.client, this.options.connectMillis).then(decide, (error) =>
+            watch.abort.abort(error),
+          ),
       );
     };
     checkAfter(watch.waitMillis);

@@ -6,7 +6,7 @@ import type { QueueOptions } from '../connection/call-lane.js';
 import type { CallQueue } from '../connection/call-queue.js';
 import { idleMillisMax, type ProcessTarget } from '../connection/http-connection.js';
 import type { HttpResponse, TimedConnection } from '../connection/timed-connection.js';
-import { classifyFailure, showsRegionDown } from '../base/outcome.js';
+import { classifyFailure, isOfOwnQueue, showsRegionDown } from '../base/outcome.js';
 import { ProcessFailed } from '../connection/process-failed.js';
 
 /** No call waits for a probe, so it can be patient. */
@@ -94,7 +94,7 @@ export class DirectProcess {
       const { error, mayHaveExecuted } = classifyFailure(thrown);
       if (call.signal?.aborted === true) throw error;
       if (!showsRegionDown(error) && error.code !== 'wrong_region') {
-        this.noteServed();
+        if (!isOfOwnQueue(error)) this.noteServed();
         throw error;
       }
       this.distrust();

@@ -218,7 +218,7 @@ export function connectRegion(
       const health = {
         method: 'GET',
         path: '/readyz',
-        // A region that lets frames wait is silent for so long, although it works.
+        // A region that lets frames wait is silent for this long, although it works.
         timeoutMillis: withinMillis + reportedMillis,
         isHealthRequest: true,
       } as const;

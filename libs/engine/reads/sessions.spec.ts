@@ -42,6 +42,14 @@ describe('session tokens', () => {
     expect(sessionsOf('eu').read(undefined)).toEqual(new Map());
   });
 
+  it('are signed with the new key after a rotation, even if they are empty', () => {
+    let key = 'old';
+    const sessions = sessionsOf('eu', { auth: { ...testTokenAuth('eu'), sign: () => key } });
+    expect(sessions.issue(new Map())).toMatch(/\.old$/);
+    key = 'new';
+    expect(sessions.issue(new Map())).toMatch(/\.new$/);
+  });
+
   it('that cover lost writes are rejected with a list of them and a token for the rest', () => {
     const token = sessionsOf('eu').issue(cursors({ 0: 'eu:3 us:1', 12: 'eu:7', 13: 'eu:2' }));
     const sessions = sessionsOf('us', { lastSeqs: vectorOf('eu:2') });

@@ -131,6 +131,12 @@ describe('a frame', () => {
     const { admission } = createAdmission();
     const frame = admission.admitRequest('read', 'shop', { isFrame: true });
     frame.addBytes(90);
+    frame.awaitTurn(
+      () => undefined,
+      () => undefined,
+      3,
+    );
+    expect(admission.inProgress.requests).toBe(3);
     const first = frame.addCall(10);
     frame.addCall(20);
     expect(() => frame.addCall(30)).toThrow(overloaded);
