@@ -115,7 +115,8 @@ class Run {
       this.process.runIn(phase, () => {
         this.process.stall(millis);
         if (left > 1) turn(left - 1);
-        else this.activeCount -= 1;
+        // After the stall. Otherwise it could squeeze the steady calls of the recovery into one burst.
+        else this.process.runIn(phase, () => (this.activeCount -= 1));
       });
     this.activeCount += 1;
     this.world.after(atMillis, () => turn(turns));
