@@ -1,5 +1,5 @@
 import { failFastPreference, parseTraceparent } from '@atoll/api/header-values.js';
-import { maxWaitMillisDefault } from '@atoll/api/limits.js';
+import { maxWaitMillisDefault, maxWaitMillisMax } from '@atoll/api/limits.js';
 import type { OperationName, Operations, RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { splitRoute, type HttpMethod } from '@atoll/api/operations/definition.js';
 import type { CallKind } from '@atoll/api/shared-calls.js';
@@ -153,7 +153,8 @@ export function buildCall<R extends Route>(
     headers,
     length,
     body: given.body,
-    maxWaitMillis: options.maxWaitMillis ?? maxWaitMillisDefault,
+    // The region rejects other values. They must not distort the time limits of a frame.
+    maxWaitMillis: Math.min(Math.max(0, options.maxWaitMillis ?? maxWaitMillisDefault), maxWaitMillisMax),
     signal: options.signal,
     entity,
     waitsForRegions: routesThatWait.has(route) || hasOptionThatWaits(options),

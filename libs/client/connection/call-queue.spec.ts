@@ -126,6 +126,11 @@ describe('concurrent calls', () => {
   });
 });
 
+it('limits the time of a call as the region does, whatever maximum wait it asks for', () => {
+  const waits = [-1e6, 1e12].map((maxWaitMillis) => buildCall('GET /v1/types', {}, { maxWaitMillis }));
+  expect(waits.map(({ maxWaitMillis }) => maxWaitMillis)).toEqual([0, 30_000]);
+});
+
 describe('a place of a lane', () => {
   it('is free when the region has taken the frame, although its calls wait', async () => {
     const { write, open } = startQueue();
