@@ -60,8 +60,8 @@ export function listedEntity(values: MergedValues, outcome: ReadOutcome, select:
     conflicts: conflicts.map(({ field, path }) => ({ field, path })),
     ...removalVersions(outcome),
     quarantined,
-    stalenessMs,
     ...epochField(outcome),
+    stalenessMs,
   };
 }
 

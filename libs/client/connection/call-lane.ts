@@ -340,7 +340,10 @@ export class CallLane {
 
   private overloaded(reason: string): RequestRejected {
     const calls = this.form === 'waiting' ? `${this.kind}s that need other regions` : `${this.kind}s`;
-    return new RequestRejected({
+    // Under overload, most calls end here. A stack trace would take CPU time from those that are sent.
+    const { stackTraceLimit } = Error;
+    Reflect.set(Error, 'stackTraceLimit', 0);
+    const error = new RequestRejected({
       status: 429,
       code: 'overloaded',
       title: 'The queue of the client is full',
@@ -351,6 +354,8 @@ export class CallLane {
       errors: [],
       limit: 'queue',
     });
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+    return error;
   }
 }
 
