@@ -181,7 +181,7 @@ describe.concurrent(
     });
 
     it('have their sources in their source maps', async () => {
-      const map = await readFile(join(service, 'node_modules/@atoll/client/dist/errors.js.map'), 'utf8');
+      const map = await readFile(join(service, 'node_modules/@atoll/client/dist/base/errors.js.map'), 'utf8');
       expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/base/errors.ts')]);
     });
 
