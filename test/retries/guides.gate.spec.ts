@@ -69,7 +69,12 @@ const setUps: Readonly<Record<string, (atoll: Regions, code: string) => Promise<
   'unique-values': async () => undefined,
   async writing({ in: { us } }) {
     for (const id of '123')
-      await write(us, 'card', id, { title: 'Plan', votes: { increment: 5 }, labels: { add: ['old'] } });
+      await write(us, 'card', id, {
+        title: 'Plan',
+        owner: 'ada',
+        votes: { increment: 5 },
+        labels: { add: ['old'] },
+      });
   },
 };
 
@@ -79,7 +84,7 @@ it('has a set-up for each guide with a handler', () => {
 });
 
 /** Each guide starts its own regions, and each run of a snippet resets them. */
-const checkedGuides = sized({ short: ['stock-and-payments'], full: Object.keys(setUps) });
+const checkedGuides = sized({ short: ['stock-and-payments', 'writing'], full: Object.keys(setUps) });
 
 describe.each(checkedGuides)('a snippet of %s.md is safe to repeat', (guide) => {
   const regions = useRegions(schemaOf(guide));
@@ -131,6 +136,33 @@ async function startApp(metadata: nest.ModuleMetadata, transports: readonly obje
   await app.listen(0, '127.0.0.1');
   return app;
 }
+
+describe('the delete of writing.md in Nest', () => {
+  const regions = useRegions(schemaOf('writing'));
+  const { code } = blocksOf('writing').find((block) => block.code.includes('ifUnchanged: card'))!;
+  const remove = runInThisContext(`async (session, request) => {${code}\n}`);
+
+  @nest.Controller()
+  class Cards {
+    @nest.Post()
+    remove(@atollNest.AtollSession() session: Session) {
+      return remove(session, { user: { id: 'ada' } });
+    }
+  }
+
+  it('succeeds in its retry, and fails in a later request', async () => {
+    const atoll = atollNest.AtollModule.forRoot({ ...regions.options(), user: () => 'ada' });
+    const app = await startApp({ imports: [atoll], controllers: [Cards] });
+    onTestFinished(() => app.close());
+    const url = await app.getUrl();
+    await regions.atoll.checkRetries({
+      setUp: () => setUps['writing']!(regions.atoll, code),
+      request: (key) => post(url, key),
+    });
+    const later = await fetch(url, { method: 'POST', headers: { 'idempotency-key': crypto.randomUUID() } });
+    expect(later.status).toBe(412);
+  });
+});
 
 describe('the tutorial', { tags: 'long' }, () => {
   const load = guideFiles('../start', packages);

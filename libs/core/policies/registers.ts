@@ -10,7 +10,7 @@ import {
   type PolicyPreview,
   type Step,
 } from './policy-definition.js';
-import { expected, onlyMoves } from './unreachable-value.js';
+import { excerpt, expected, onlyMoves } from './unreachable-value.js';
 
 export const registers = {
   'last-writer-wins': lastWriterWinsDetails,
@@ -132,7 +132,7 @@ function extremumDetails(
     difference(from, to) {
       if (to !== null && typeof to !== 'number') throw expected('a number', to);
       if (from !== null && (to === null || choose(from as number, to) !== to))
-        throw onlyMoves(direction, from);
+        throw onlyMoves(direction, from, to === null ? undefined : `{ ${op}: ${to} }`);
       return [step({ op, value: to })];
     },
     touch: (value) => (value === null ? undefined : { op, value }),
@@ -170,7 +170,7 @@ function orderedStatusDetails(description: JsonObject): PolicyDetails {
     difference(from, to) {
       // The present status can be one that only another release declares.
       if (rankOf(to) === -1 && to !== from) throw expected(`one of ${statuses.join(', ')}`, to);
-      if (rankOf(to) < rankOf(from)) throw onlyMoves('advances', from);
+      if (rankOf(to) < rankOf(from)) throw onlyMoves('advances', from, `{ advance: ${excerpt(to)} }`);
       return [step({ op: 'advance', to })];
     },
     touch: (to) => ({ op: 'advance', to }),

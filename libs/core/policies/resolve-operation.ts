@@ -3,6 +3,7 @@
  * `serverTime` for the time of the region. The region turns both into operations of the policy before it
  * decides them (ADR 0028).
  */
+import { sameValue } from '../encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 import { isRegister, type Operation, type PolicyDefinition, type Step } from './policy-definition.js';
 import { stepsBetween } from './steps-between.js';
@@ -27,12 +28,16 @@ export interface ResolutionContext {
   readonly basis: 'absent' | 'version' | 'observed' | 'none';
   /** Whether the entity exists before the command. */
   readonly exists: boolean;
+  /** What reads show for a register without a value. */
+  readonly fallback?: Json | undefined;
+  /** Whether the entity has writes that the client has not observed. */
+  readonly hasUnread?: boolean;
   readonly wallMillis: number;
 }
 
 /** Why an operation cannot be resolved. `path` is a JSON pointer into it. */
 export interface Unresolved {
-  readonly code: 'unknown_operation' | 'invalid_value';
+  readonly code: 'unknown_operation' | 'invalid_value' | 'precondition_failed';
   readonly path: string;
   readonly detail: string;
 }
@@ -57,15 +62,46 @@ export function resolveOperation(
 ): readonly Operation[] | Unresolved {
   const inner = innermost(outerDefinition, outer);
   const path = '/then'.repeat(inner.keys.length);
+  if (isUntouched(inner, context)) {
+    if (hasChangedSinceRead(inner, context))
+      return { code: 'precondition_failed', path: `${path}/value`, detail: undoesUnread };
+    // The write of a flag could win against a change in another region, without a conflict.
+    if (typeof inner.definition.initial === 'boolean') return [];
+  }
   try {
     const operations = operationsFor(inner, context);
     if (operations === undefined) return { code: 'unknown_operation', path: `${path}/op`, detail: needsRead };
     return operations.map((operation) => atKeys(inner.keys, operation));
   } catch (error) {
     if (!(error instanceof UnreachableValue)) throw error;
-    return { code: 'invalid_value', path: `${path}/value`, detail: `${error.message}.` };
+    const advice = error.advice === undefined ? '' : ` ${error.advice}.`;
+    return { code: 'invalid_value', path: `${path}/value`, detail: `${error.message}.${advice}` };
   }
 }
+
+/** A form sends back all its values. One that equals the read is not a wish of its user. */
+function isUntouched({ keys, definition, operation }: InnerOperation, context: ResolutionContext): boolean {
+  const { value = null, basedOn } = operation;
+  return (
+    basedOn !== undefined &&
+    (context.basis === 'observed' || context.basis === 'version') &&
+    (isRegister(definition) || hasOneOperation(definition)) &&
+    sameValue(value, basedOn) &&
+    !context.earlier.some((earlier) => overlaps(earlier, keys))
+  );
+}
+
+function hasChangedSinceRead(
+  { keys, definition, operation }: InnerOperation,
+  { hasUnread = false, present, fallback }: ResolutionContext,
+): boolean {
+  if (!hasUnread) return false;
+  const unwritten = fallback ?? definition.initial;
+  return !sameValue(operation.basedOn ?? unwritten, valueAt(present(), keys) ?? unwritten);
+}
+
+const undoesUnread =
+  'It has changed since your read, and this write would put the old value back. Read again, or send only the changed fields.';
 
 /** The part of the value of a `set` that one of its resolved operations writes. */
 export function wholeValueOf(definition: PolicyDefinition, set: Operation, resolved: Operation): Json {

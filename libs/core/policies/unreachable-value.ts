@@ -1,14 +1,24 @@
 import type { Json } from '../encoding/json.js';
 
 /** No operations of a policy lead to the wanted value. The message says why. */
-export class UnreachableValue extends Error {}
+export class UnreachableValue extends Error {
+  /** @param advice for the author of a `set` */
+  constructor(
+    message: string,
+    readonly advice?: string,
+  ) {
+    super(message);
+  }
+}
 
 export function expected(what: string, value: Json): UnreachableValue {
   return new UnreachableValue(`expected ${what}, got ${excerpt(value)}`);
 }
 
-export function onlyMoves(direction: string, present: Json): UnreachableValue {
-  return new UnreachableValue(`it only ${direction}, and is ${excerpt(present)} now`);
+/** @param operator accepts the wanted value, and leaves a further one as it is */
+export function onlyMoves(direction: string, present: Json, operator?: string): UnreachableValue {
+  const advice = operator && `To accept that without an error, write ${operator}`;
+  return new UnreachableValue(`it only ${direction}, and is ${excerpt(present)} now`, advice);
 }
 
 const excerptLengthMax = 80;

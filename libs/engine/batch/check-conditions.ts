@@ -4,7 +4,8 @@
  *
  * - `unchanged`: the listed fields still have the values of which the client sends a digest.
  * - `open`: the conflict that the command resolves is still as the client saw it.
- * - `seen`: the command undoes no write or removal that the client has not seen.
+ * - `seen`: the command undoes no write or removal that the client has not seen. A command without conditions
+ *   gets this check of its fields for its `observed` version: a form is as old as its read.
  */
 import { isOpenAsObserved } from '@atoll/core/conflicts/conflicts.js';
 import { findUnseenEffects } from '@atoll/core/conflicts/unseen-effects.js';
@@ -49,13 +50,16 @@ export function checkUnchanged(
  * set.
  */
 export function checkSeen(
-  { conditions }: PreparedCommand,
+  { conditions, observed }: PreparedCommand,
   type: EntityType,
   state: EntityState,
   event: Event,
 ): RejectedDecision | undefined {
-  if (conditions?.seen === undefined) return undefined;
-  const unseen = findUnseenEffects(type, state, event, conditions.seen);
+  const seen = conditions ? conditions.seen : observed;
+  if (seen === undefined) return undefined;
+  const unseen = findUnseenEffects(type, state, event, seen).filter(
+    ({ path }) => conditions ?? path.length > 0,
+  );
   if (unseen.length === 0) return undefined;
   return failure(
     'seen',

@@ -42,6 +42,8 @@ const featureShares = {
   creations: 0.4,
   // Users save whole texts.
   texts: 0.3,
+  // Users send back whole forms.
+  forms: 0.4,
   // The last region starts for the first time during the run.
   lateRegion: 0.5,
   // The other regions get the late one into their settings only then, with a rolling restart.
