@@ -65,12 +65,15 @@ export type IndexWhere<E, Name> = [IndexFields<E, Name>] extends [never]
  * Distributes over the JSON types, because the bounds of a range have one type. Any text can bound an enum.
  */
 type RangeOf<Key> = Key extends string
-  ? Bounds<string | Date> | (Prefix & Bounds<never>)
+  ? Bounds<string | Time> | (Prefix & Bounds<never>)
   : Key extends number
     ? Bounds<number>
     : Key extends boolean
       ? Bounds<boolean>
       : never;
+
+/** A `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
+type Time = Date | { readonly epochMilliseconds: number };
 
 type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound };
 
@@ -88,7 +91,7 @@ type Comparison<Key, Bound = BoundOf<Key>> =
   Extract<Key, string | number | boolean | null> | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<Bound>);
 
 type BoundOf<Key> = Key extends string
-  ? string | Date
+  ? string | Time
   : Key extends number
     ? number
     : Key extends boolean

@@ -164,3 +164,16 @@ it('takes the default for an option that is undefined', { timeout: 60_000 }, asy
   await stock.list({ after: null });
   await stock.conflicts({ state: undefined, after: undefined });
 });
+
+it('says that a number from a URL is a string', { timeout: 60_000 }, async () => {
+  const session = newClient().session();
+  const text = '20' as never;
+  for (const call of [
+    () => session.stock.query('all', { offset: text }),
+    () => session.stock.query('all', { offset: 1, limit: text }),
+    () => session.stock.followQuery('all', { limit: text }).next(),
+    () => session.stock.read('1', { maxWaitMillis: text }),
+    () => session.retry('work', work, { attempts: text }),
+  ])
+    await expect((async () => call())(), String(call)).rejects.toThrow(/string/);
+});

@@ -55,6 +55,12 @@ describe('a point-in-time read', () => {
       const original = { value: { title: 'first', views: 2 }, version: created.version };
       expect(await entities.readAt('1', { at: first })).toMatchObject(original);
       expect(await entities.readAt('1', { at: new Date(first) })).toMatchObject(original);
+      // A `Temporal.ZonedDateTime`. Some builds of Node have no `Temporal`.
+      const zoned = {
+        epochMilliseconds: Date.parse(first),
+        toJSON: () => first.replace('Z', '+00:00[Europe/London]'),
+      };
+      expect(await entities.readAt('1', { at: zoned })).toMatchObject(original);
       const ofOtherRealm = runInNewContext('new Date(first)', { first }) as Date;
       expect(await entities.readAt('1', { at: ofOtherRealm })).toMatchObject(original);
       expect(await entities.readAt('1', { before: changed.dot })).toMatchObject(original);

@@ -121,7 +121,8 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
     for (const range of [
       { gte: may, lt: june },
       { gte: new Date(may), lt: new Date(june) },
-      { gte: '2026-05-01T02:00:00.000999+02:00', lt: '2026-05-31 19:00-05' },
+      { gte: '2026-05-01T02:00:00.000000+02:00', lt: '2026-05-31 19:00-05' },
+      { gte: '2026-05-01T02:00:00+02:00[Europe/Berlin]', lt: '2026-06-01T00:00:00+00:00[UTC][u-ca=roc]' },
     ])
       for (const query of [{ range }, { filter: { at: range } }, { filter: { until: range } }])
         expect(idsOf((await session.order.query('byTime', { ...query, ...patient })).entities)).toEqual([
@@ -182,6 +183,66 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
     }
   });
 
+  it('compares a bound that has microseconds with the microseconds of its millisecond', async () => {
+    // In the order of the index: by millisecond, and then by id.
+    const fractions = ['122999', '1235', '123', '123100', '123099999', '124000', '124001', '125'];
+    const rows = fractions.map((digits, place) => ({
+      id: `fine${place}`,
+      exact: Number(`0.${digits}`),
+      digits,
+    }));
+    const due = '2031-01-01T00:00:00Z';
+    for (const { id, digits } of rows)
+      await session.order.create(id, { at: `2031-01-01T02:00:00.${digits}+02:00`, due });
+    const single = ['1231', '123000', '123500', '124000001'].flatMap((digits) =>
+      Object.keys(operators).map((side) => ({ [side]: digits })),
+    );
+    for (const bounds of [
+      ...single,
+      { gt: '1231', lt: '124001' },
+      { gte: '1231', lte: '1234' },
+      { gt: '1235', lt: '1231' },
+    ]) {
+      const sides = Object.entries(bounds) as [keyof typeof operators, string][];
+      const range = Object.fromEntries(
+        sides.map(([side, digits]) => [side, `2031-01-01T00:00:00.${digits}Z`]),
+      );
+      const expected = idsOf(
+        rows.filter(({ exact }) =>
+          sides.every(([side, digits]) =>
+            operators[side].signs.includes(Math.sign(exact - Number(`0.${digits}`))),
+          ),
+        ),
+      );
+      const where = { state: 'placed', due } as const;
+      for (const query of [
+        { where, range },
+        { where, filter: { at: range } },
+        { where: { state: 'placed' }, in: { due: [due] }, range },
+      ] as never[]) {
+        const base: object = query;
+        const first = await session.order.query('byDue', {
+          ...base,
+          count: true,
+          limit: 1,
+          ...patient,
+        } as never);
+        expect([idsOf(first.entities), first.count], JSON.stringify(query)).toEqual([
+          expected.slice(0, 1),
+          expected.length,
+        ]);
+        const all = session.order.queryAll('byDue', {
+          ...base,
+          order: 'desc',
+          pageSize: 2,
+          ...patient,
+        } as never);
+        expect(idsOf(await collect(all))).toEqual(expected.toReversed());
+      }
+    }
+    for (const { id } of rows) await session.order.delete(id);
+  });
+
   it('counts all spellings of a time, but only one spelling of another string', async () => {
     const keys = [may, '2026-05-01T02:00:00+02:00'];
     const count = visits.filter(({ fields }) => isSame(fields.due ?? may, may)).length;
@@ -231,7 +292,7 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
   it.each([
     ['local', { gte: '2026-05-01T00:00:00.000', lt: '2026-06-01T00:00:00' }],
     ['local', { gte: new Date(may), lt: new Date(june) }],
-    ['clock', { gte: '09:00:00', lt: '17:00:00.5009' }],
+    ['clock', { gte: '09:00:00', lt: '17:00:00.5000' }],
     ['day', { gte: '2026-05-01', lt: '2026-06' }],
   ] as const)('compares the field %s, which has no zone, with %j', async (field, range) => {
     for (const query of [{ range }, { filter: { [field]: range } }])

@@ -166,3 +166,10 @@ export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
 export function isBadGateway({ proxyStatus }: NoResponse): boolean {
   return proxyStatus === 502 || proxyStatus === 503;
 }
+
+/** A wrong argument for a message. Without quotes, the string "20" would look like a valid number. */
+export function describeArgument(given: unknown): string {
+  return typeof given === 'string'
+    ? `the string ${JSON.stringify(given)}`
+    : `${String(given)}${typeof given === 'bigint' ? 'n' : ''}`;
+}

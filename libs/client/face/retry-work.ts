@@ -1,4 +1,4 @@
-import { AtollError, invalidRequest, OutcomeUnknown } from '../base/errors.js';
+import { AtollError, describeArgument, invalidRequest, OutcomeUnknown } from '../base/errors.js';
 import { backoffMillis } from '../base/clock.js';
 import { checkedOptions, checkText } from '../base/check-arguments.js';
 import type { SessionContext } from '../session/session-context.js';
@@ -16,7 +16,7 @@ export async function retryWork<T>(
     throw invalidRequest('retry: the work must be a function; pass () => work(), and not its promise');
   const { attempts = 3 } = checkedOptions(options, ['attempts']);
   if (!Number.isInteger(attempts) || attempts < 1)
-    throw invalidRequest(`attempts: expected a whole number above 0, got ${attempts}`);
+    throw invalidRequest(`attempts: expected a whole number above 0, got ${describeArgument(attempts)}`);
   const shouldRepeat = async (failedRuns: number): Promise<boolean> => {
     if (failedRuns === attempts) return false;
     await context.failover.sleep(backoffMillis(failedRuns, undefined, clock.fraction()));

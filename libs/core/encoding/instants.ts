@@ -43,3 +43,15 @@ export function toIsoTime(text: string): string | undefined {
 export function zonelessToIsoTime(text: string): string | undefined {
   return toIsoTime(`${text}Z`) ?? toIsoTime(`1970-01-01T${text}Z`)?.slice(11, -1);
 }
+
+/** The digits of a time after its milliseconds, without zeros at their end; `undefined` if it has none. */
+export function finerDigitsOf(time: string): string | undefined {
+  const digits = /[.]\d{3}(\d+)/.exec(time)?.[1];
+  return digits?.slice(0, [...digits].findLastIndex((digit) => digit !== '0') + 1);
+}
+
+/** An instant without the `[Europe/Berlin]` that `Temporal` adds. Any other string stays as it is. */
+export function withoutZoneName(text: string): string {
+  const time = text.endsWith(']') ? text.slice(0, text.indexOf('[')) : '';
+  return instant.test(time) ? time : text;
+}

@@ -1,5 +1,5 @@
 import { canonicalText, compareUtf8 } from '../encoding/canonical-json.js';
-import { toIsoTime, zonelessToIsoTime } from '../encoding/instants.js';
+import { finerDigitsOf, toIsoTime, withoutZoneName, zonelessToIsoTime } from '../encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
@@ -54,12 +54,40 @@ export interface QueryRange extends KeyRange {
   readonly prefix?: string | undefined;
 }
 
-/** Whether a key is within all bounds. It compares whole strings. */
-export function isInRange(key: Json, { gt, gte, lt, lte, prefix }: QueryRange): boolean {
-  const holds = (bound: Bound | undefined, ...signs: readonly number[]): boolean =>
-    bound === undefined || (typeof key === typeof bound && signs.includes(compare(key as Bound, bound)));
+/**
+ * Whether a key is within all bounds. It compares whole strings.
+ *
+ * @param times that of the field. The key and the bounds are not converted by `comparedKey` yet
+ */
+export function isInRange(given: Json, { gt, gte, lt, lte, prefix }: QueryRange, times?: Times): boolean {
+  const key = comparedKey(times, given);
+  const holds = (bound: Bound | undefined, ...signs: readonly number[]): boolean => {
+    if (bound === undefined) return true;
+    const compared = comparedBound(times, bound);
+    if (typeof key !== typeof compared) return false;
+    const sign = compare(key as Bound, compared as Bound);
+    return signs.includes(sign || compareFinerDigits(given, finerDigitsOfBound(times, bound)));
+  };
   if (prefix !== undefined && (typeof key !== 'string' || !key.startsWith(prefix))) return false;
   return holds(gt, 1) && holds(gte, 0, 1) && holds(lt, -1) && holds(lte, -1, 0);
+}
+
+export function comparedBound(times: Times | undefined, bound: Bound): Json {
+  return comparedKey(times, times && typeof bound === 'string' ? withoutZoneName(bound) : bound);
+}
+
+/**
+ * A key has only milliseconds. A bound with finer digits is also compared with the stored times of its
+ * millisecond, so that `gt` with `.123100` finds `.123500`.
+ */
+export function finerDigitsOfBound(times: Times | undefined, bound: Bound): string | undefined {
+  return times && typeof bound === 'string' ? finerDigitsOf(bound) : undefined;
+}
+
+/** -1, 0 or 1, for a stored time in the millisecond of a bound. */
+export function compareFinerDigits(stored: Json, digits: string | undefined): number {
+  if (digits === undefined || typeof stored !== 'string') return 0;
+  return compare(finerDigitsOf(stored) ?? '', digits);
 }
 
 /** -1, 0 or 1, for two values of one type. */

@@ -3,7 +3,13 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { isInRange, keysOf, type Bound, type KeyRange } from '@atoll/core/entity/index-definition.js';
+import {
+  comparedKey,
+  isInRange,
+  keysOf,
+  type Bound,
+  type KeyRange,
+} from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { timesOf } from '@atoll/core/crdt/times-of.js';
 import {
@@ -80,20 +86,21 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
         at,
         `The status '${name}' supports only eq and ne. For several statuses, use \`in\` with an index by this field.`,
       );
-    const compared = isBound
-      ? checkBound(type, field, storedBound(policy, key as Bound), at)
-      : checkKey(type, field, storedKey(policy.valueSchema, key), at);
-    return [[operator, compared] as const];
+    if (!isBound) return [[operator, checkKey(type, field, storedKey(policy.valueSchema, key), at)] as const];
+    const bound = storedBound(policy, key as Bound);
+    checkBound(type, field, bound, at);
+    return [[operator, bound] as const];
   });
   const { eq, ne, contains, ...range } = Object.fromEntries(operands);
   const [wanted, unwanted] = [isSet ? contains : eq, ne].map((key) =>
     key === undefined ? undefined : canonicalText(key),
   );
+  const textOf = (key: Json): string => canonicalText(comparedKey(times, key));
   return (value) => {
-    const keys = keysOf(field, value[name]);
+    const keys = keysOf({ shape, missing: null }, value[name]);
     const isMatch = (key: Json): boolean =>
-      (wanted === undefined || canonicalText(key) === wanted) && isInRange(key, range as KeyRange);
+      (wanted === undefined || textOf(key) === wanted) && isInRange(key, range as KeyRange, times);
     if (!keys.some(isMatch)) return false;
-    return unwanted === undefined || !keys.some((key) => canonicalText(key) === unwanted);
+    return unwanted === undefined || !keys.some((key) => textOf(key) === unwanted);
   };
 }

@@ -3,11 +3,12 @@ import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import type { AnyPolicy, ValueSchema } from '@atoll/core/crdt/policy.js';
 import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import { toIsoTime } from '@atoll/core/encoding/instants.js';
+import { toIsoTime, withoutZoneName } from '@atoll/core/encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import {
   comparedKey,
+  finerDigitsOfBound,
   sortedTextBytesMax,
   type Bound,
   type IndexDefinition,
@@ -74,7 +75,7 @@ export interface QueryKeys {
 }
 
 /** The entities that a query selects, and their order. */
-export type Selection = Pick<IndexQuery, 'index' | 'where' | 'in' | 'range' | 'order'>;
+export type Selection = Pick<IndexQuery, 'index' | 'where' | 'in' | 'range' | 'finerDigits' | 'order'>;
 
 /**
  * The keys of a query as a write would store them, for example in lower case. A prefix is not changed,
@@ -156,7 +157,16 @@ export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<H
     ),
     in: anyOf,
     range: checkRange(type, index, range, hashing),
+    finerDigits: finerDigitsOfRange(index, range),
   };
+}
+
+function finerDigitsOfRange({ orderBy }: IndexDefinition, range: QueryRange): Selection['finerDigits'] {
+  const found = (Object.entries(range) as [string, Bound][]).flatMap(([side, bound]) => {
+    const digits = finerDigitsOfBound(orderBy?.times, bound);
+    return digits === undefined ? [] : [[side, digits] as const];
+  });
+  return found.length > 0 ? Object.fromEntries(found) : undefined;
 }
 
 function checkIn(type: EntityType, { by }: IndexDefinition, lists: KeyLists): Selection['in'] {
@@ -253,7 +263,8 @@ type QueriedField = Pick<IndexedField, 'name' | 'shape' | 'times'>;
  * @returns it in the form in which the index compares it (`comparedKey`)
  */
 export function checkBound(type: EntityType, field: QueriedField, bound: Bound, path: string): Bound {
-  const key = checkKey(type, field, bound, path);
+  const time = typeof bound === 'string' ? withoutZoneName(bound) : bound;
+  const key = checkKey(type, field, field.times ? time : bound, path);
   const policy = type.fields.get(field.name)?.policy;
   if (policy && hasDurations(policy))
     throw invalid(
@@ -261,7 +272,7 @@ export function checkBound(type: EntityType, field: QueriedField, bound: Bound, 
       path,
       `The field '${field.name}' has durations, which have no order. Store a number of seconds instead.`,
     );
-  if (field.times !== 'only' && policy && toIsoTime(String(bound)) && hasPartsOfTimes(policy))
+  if (field.times !== 'only' && policy && toIsoTime(String(time)) && hasPartsOfTimes(policy))
     throw invalid(
       'invalid_value',
       path,

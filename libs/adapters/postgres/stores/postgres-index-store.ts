@@ -14,6 +14,7 @@ import {
 } from '@atoll/engine/ports/stores/index-store.js';
 import { stateBytes } from '../entity-columns.js';
 import { sqlStateOf, lockNotAvailable } from '../failures.js';
+import { isWithinFinerDigits, rangeParameter } from '../indexes/finer-digits-sql.js';
 import { buildStepSql, hashOf, triggerSql } from '../indexes/index-sql.js';
 import { lockDatabaseSchema } from '../migrate.js';
 import type { Statement, Row } from '../protocol/binary-query.js';
@@ -150,6 +151,7 @@ const bounds = `
   select place,
     prefix || coalesce(gt || decode('00', 'hex'), gte, substr(coalesce(lt, lte), 1, 1), '') as low,
     prefix || coalesce(lt, lte || decode('00', 'hex'), substr(coalesce(gt, gte), 1, 1) || decode('ff', 'hex'), decode('ff', 'hex')) as high,
+    prefix || lte as last,
     case when $6::text <> '' then prefix || decode($5::text, 'hex') end as after
   from (
     select place, atoll.group_key(id, by_keys) as prefix,
@@ -189,16 +191,14 @@ function isUnapplied(seq: string): string {
 /** Bytes of a key before its sort key: see `group_key` in `database-schema.ts`. */
 const groupKeyBytes = 20;
 
-const matchingIds = 'select id from atoll.index_entry where key >= low and key < high';
-
-const countPerGroup = `
+const countPerGroup = (matchingIds: string): string => `
   select json_agg((select count(*) from (${matchingIds} limit $9::text::int8) as counted) order by place) from bounds`;
 
 /**
  * A recursive union removes duplicates while it returns rows, so it ends at the limit. `distinct` would read
  * all entries first.
  */
-const countOfAllGroups = `
+const countOfAllGroups = (matchingIds: string): string => `
   with recursive found as (
     select id from bounds cross join lateral (${matchingIds} offset 0) as entry union select id from found where false
   )
@@ -211,6 +211,8 @@ const countOfAllGroups = `
 interface PageShape extends Pick<IndexQuery, 'order'> {
   readonly hasIn: boolean;
   readonly isCounted: boolean;
+  /** A bound has finer digits than the keys. */
+  readonly isFine: boolean;
 }
 
 /** `progressColumns`, and then what a page has besides its rows. */
@@ -227,10 +229,12 @@ type Summary = readonly [
  * One statement, so everything is of one snapshot. The row at place 0 has the `Summary`, and each further row
  * is an entry. Entries behind the page have no state: they show that another page follows.
  *
- * Parameters, all as text: 1 hash of the index, 2 type, 3 groups of keys, 4 `range`, 5 and 6 `after`, 7
- * `limit`, 8 `bytesMax`, 9 and 10 the limits of the counts.
+ * Parameters, all as text: 1 hash of the index, 2 type, 3 groups of keys, 4 `rangeParameter`, 5 and 6
+ * `after`, 7 `limit`, 8 `bytesMax`, 9 and 10 the limits of the counts.
  */
-function pageSql({ order, hasIn, isCounted }: PageShape): string {
+function pageSql({ order, hasIn, isCounted, isFine }: PageShape): string {
+  const isExact = isFine ? `and ${isWithinFinerDigits}` : '';
+  const matchingIds = `select id from atoll.index_entry where key >= low and key < high ${isExact}`;
   const { isAfterStart, start, isBeforeEnd } = directions[order];
   const limit = '$7::text::int8';
   const entriesOfGroups = `
@@ -240,13 +244,13 @@ function pageSql({ order, hasIn, isCounted }: PageShape): string {
       where (key, id) ${isAfterStart} (
           case when after ${isAfterStart}= ${start} then after else ${start} end,
           case when after ${isAfterStart}= ${start} and after <> high then $6::text else '' end)
-        and ${isBeforeEnd}
+        and ${isBeforeEnd} ${isExact}
       order by key ${order}, id ${order} limit ${limit} + 1
     ) as entry`;
   const entries = hasIn
     ? `select distinct ${entriesOfGroups} order by sort_key ${order}, id ${order} limit ${limit} + 1`
     : `select ${entriesOfGroups} offset 0`;
-  const counts = hasIn ? `, (${countPerGroup}), (${countOfAllGroups})` : `, (${countPerGroup})`;
+  const counts = `, (${countPerGroup(matchingIds)})${hasIn ? `, (${countOfAllGroups(matchingIds)})` : ''}`;
   const isOnPage = `place <= (select ${limit}) and (before = 0 or before < (select $8::text::int8))`;
   return `
     with index as materialized (select id, built_to, done, total from atoll.entity_index where hash = $1::text),
@@ -270,7 +274,7 @@ function pageSql({ order, hasIn, isCounted }: PageShape): string {
 const pageStatements = new Map<string, Statement>();
 
 function pageStatement(shape: PageShape): Statement {
-  const name = `atoll_index_page_${shape.order}${shape.hasIn ? '_in' : ''}${shape.isCounted ? '_counted' : ''}`;
+  const name = `atoll_index_page_${shape.order}${shape.hasIn ? '_in' : ''}${shape.isCounted ? '_counted' : ''}${shape.isFine ? '_fine' : ''}`;
   return getOrPut(pageStatements, name, () => ({
     name,
     text: pageSql(shape),
@@ -328,7 +332,7 @@ export class PostgresIndexStore implements IndexStore {
   }
 
   async queryIndex(query: IndexQuery): ReturnType<IndexStore['queryIndex']> {
-    const { index, range = {}, order, after, limit, bytesMax = Number.MAX_SAFE_INTEGER } = query;
+    const { index, order, after, limit, bytesMax = Number.MAX_SAFE_INTEGER } = query;
     const { countMax, countMaxPerKey = countMax } = query;
     const [hasIn, isCounted] = [query.in !== undefined, countMax !== undefined];
     const countLimits = hasIn ? [countMaxPerKey, countMax] : [countMax];
@@ -336,7 +340,7 @@ export class PostgresIndexStore implements IndexStore {
       hashOf(index),
       index.type,
       canonicalText(keyGroupsOf(query)),
-      JSON.stringify(range),
+      JSON.stringify(rangeParameter(query)),
       after ? Buffer.from(after.sortKey).toString('hex') : '',
       after?.id ?? '',
       limit,
@@ -345,7 +349,7 @@ export class PostgresIndexStore implements IndexStore {
     ];
     const { reads, serverCheck } = this.context;
     const read = reads.runBinary(
-      pageStatement({ order, hasIn, isCounted }),
+      pageStatement({ order, hasIn, isCounted, isFine: query.finerDigits !== undefined }),
       parameters.map((value) => (to) => to.text(String(value), 'utf8')),
     );
     const [first, ...entries] = (await serverCheck.trusted(read)).toSorted(

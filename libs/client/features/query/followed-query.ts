@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { pageBytesMax, pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import type { Clock } from '../../base/clock.js';
-import { AtollError } from '../../base/errors.js';
+import { AtollError, describeArgument } from '../../base/errors.js';
 import type { CallOptions } from '../../connection/api-call.js';
 import type { RegionClient } from '../../region/region-client.js';
 import { mayMatch } from './may-match.js';
@@ -372,6 +372,6 @@ function isSame<E>(a: ListSnapshot<E>, b: ListSnapshot<E>): boolean {
 
 function checkedCount(name: string, count: number): number {
   if (Number.isInteger(count) && count >= 1 && count <= pageSizeMax) return count;
-  const detail = `${name} of a live list must be a whole number from 1 to ${pageSizeMax}, not ${count}`;
+  const detail = `${name} of a live list must be a whole number from 1 to ${pageSizeMax}, not ${describeArgument(count)}`;
   throw new AtollError('invalid_request', detail, { retryable: false });
 }

@@ -28,10 +28,10 @@ export function mayMatch(
   for (const [name, list] of Object.entries(lists ?? {})) if (!hasAny(name, list)) return false;
   if (!range || orderBy === undefined) return true;
   // Only the region knows whether the field has times.
-  return [asSent, asTime].some((convert) => {
-    const bounds = Object.fromEntries(Object.entries(range).map(([side, bound]) => [side, convert(bound)]));
-    return keysInAnyShape(value[orderBy], 'orderBy').some((key) => isInRange(convert(key), bounds));
-  });
+  const bounds = Object.fromEntries(Object.entries(range).map(([side, bound]) => [side, asSent(bound)]));
+  return keysInAnyShape(value[orderBy], 'orderBy').some(
+    (key) => isInRange(key, bounds) || isInRange(key, bounds, 'some'),
+  );
 }
 
 /** A `Date` is sent as a string. */

@@ -2,7 +2,7 @@ import { countedEntitiesMax, pageSizeDefault, pageSizeMax } from '@atoll/api/lim
 import type * as api from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityFilter } from '@atoll/schema';
-import { AtollError, invalidRequest } from '../../base/errors.js';
+import { AtollError, describeArgument, invalidRequest } from '../../base/errors.js';
 import type { CallOptions } from '../../connection/api-call.js';
 import type { RegionClient } from '../../region/region-client.js';
 import { checkedOptions } from '../../base/check-arguments.js';
@@ -243,7 +243,9 @@ function counterOf(
 
 function checkWholeNumber(name: string, given: number, min: number, max: number): void {
   if (Number.isInteger(given) && given >= min && given <= max) return;
-  throw invalidRequest(`${name}: expected a whole number from ${min} to ${max}, got ${given}`);
+  throw invalidRequest(
+    `${name}: expected a whole number from ${min} to ${max}, got ${describeArgument(given)}`,
+  );
 }
 
 /**

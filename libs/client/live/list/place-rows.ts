@@ -45,13 +45,8 @@ export function placeRows<Row extends Placeable>(
     (lists?.[field.name] ?? [where?.[field.name] ?? null]).some((wanted) =>
       keysIn(value, field).some((key) => isEqual(key, comparedKey(field.times, wanted))),
     );
-  const isWithin = (value: JsonObject, field: IndexField): boolean => {
-    const bounds = Object.entries(range).map(([side, bound]) => [
-      side,
-      comparedKey(field.times, bound as Json),
-    ]);
-    return isInRange(keysIn(value, field)[0] ?? null, Object.fromEntries(bounds) as typeof range);
-  };
+  const isWithin = (value: JsonObject, { name, shape, times }: IndexField): boolean =>
+    isInRange(keysOf({ shape, missing: null }, value[name])[0] ?? null, range, times);
 
   const before = new Map(rows.map((row) => [row.id, row]));
   const last = hasMore ? rows.at(-1) : undefined;
