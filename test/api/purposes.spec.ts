@@ -127,6 +127,41 @@ describe('the purpose of a write', { timeout: 60_000 }, () => {
 
 type Step = (session: Office, id: string) => Promise<unknown>;
 
+describe('a second increment without a purpose, in a request with a key', { timeout: 60_000 }, () => {
+  const refused = { code: 'invalid_request', message: expect.stringContaining('its own purpose') };
+  const creditsOf = async (id: string) => (await outsideRequest().wallet.read(id)).value?.credits;
+  const reads: [string, Step][] = [
+    ['query', ({ meeting }, owner) => meeting.query('byOwner', { where: { owner } })],
+    ['listAll', ({ meeting }) => meeting.listAll().next()],
+    ['readMany', ({ meeting }, id) => meeting.readMany([id])],
+  ];
+
+  it.each(reads)('fails after %s, and is not sent', async (_, read) => {
+    const [session, id] = [sessionOf(newMutationId('us')), newId()];
+    await read(session, id);
+    await session.wallet.update(id, credit);
+    await expect(session.wallet.update(id, credit)).rejects.toMatchObject(refused);
+    expect(await creditsOf(id)).toBe(2);
+  });
+
+  it('fails a whole batch, whose changes can then be sent with purposes', async () => {
+    const [session, id] = [sessionOf(newMutationId('us')), newId()];
+    await session.meeting.list();
+    const change = { type: 'wallet', id, update: credit } as const;
+    await expect(session.batch([change, change])).rejects.toMatchObject(refused);
+    await session.batch([change, { ...change, purpose: 'second' }]);
+    expect([await creditsOf(id), warnings]).toEqual([4, []]);
+  });
+
+  it('only warns after the reads of a unique value, and in a request without a key', async () => {
+    const [keyed, keyless, id] = [sessionOf(newMutationId('us')), sessionOf(), newId()];
+    await keyed.unique(unique).create(id, { email: id, handle: id });
+    await keyless.meeting.list();
+    for (const { wallet } of [keyed, keyed, keyless, keyless]) await wallet.update(id, credit);
+    expect([await creditsOf(id), warnings.length]).toEqual([8, 1]);
+  });
+});
+
 describe('the warning about a missing purpose', { timeout: 60_000 }, () => {
   const inThisFile = /\n {4}at .*purposes\.spec\.ts:\d+:\d+$/;
 
@@ -281,7 +316,7 @@ describe('the warning about a missing purpose', { timeout: 60_000 }, () => {
         },
       ],
     ])('%s', async (_, handle) => {
-      await handle(sessionOf(key), newId());
+      await handle(sessionOf(key && randomUUID()), newId());
       expect(warnings).toEqual([]);
     });
   });

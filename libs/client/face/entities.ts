@@ -1,7 +1,8 @@
-import { isDate } from 'node:util/types';
 import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
+import { withoutZoneName } from '@atoll/core/encoding/instants.js';
+import { asSent } from '../features/query/may-match.js';
 import { AtollError, invalidRequest } from '../base/errors.js';
 import { isBlankPage, pagesOf } from '../failover/pages.js';
 import { selectParameter } from '../region/region-calls.js';
@@ -331,9 +332,11 @@ async function* allEntities<Entity>(
 }
 
 export class Entities<E> implements EntityApi<E> {
+  /** @param warnings `null` for the client's own reads, which decide no loop of the application */
   constructor(
     private readonly context: SessionContext,
     private readonly type: string,
+    private readonly warnings = context.warnings ?? null,
   ) {
     // A feed or a list of conflicts without a type has all types.
     checkText('type', type);
@@ -355,6 +358,7 @@ export class Entities<E> implements EntityApi<E> {
 
   readMany<Result>(ids: readonly string[], options: unknown = {}): Promise<Result> {
     const { context, type } = this;
+    this.warnings?.noteReadOfMany();
     const readAll = async (given: AnyInclude) =>
       readEntities(context, type, ids, checkedOptions(given, readNames));
     return readIncluding(context, type, options as AnyInclude, readAll, (reads) => reads) as Promise<Result>;
@@ -367,7 +371,8 @@ export class Entities<E> implements EntityApi<E> {
     const { at, before, select, ...options } = checkedOptions(given, [...readNames, 'at', 'before']);
     const { context, type } = this;
     // `toJSON` of an invalid date is null, which the region rejects with a typed error.
-    const moment = { at: isDate(at) ? at.toJSON() : at, before } as Moment;
+    const time = asSent(at);
+    const moment = { at: typeof time === 'string' ? withoutZoneName(time) : time, before } as Moment;
     const { result, syncing } = await context.read(type, options, (region, call) =>
       region.readAt({ type, id }, moment, { ...call, select }),
     );
@@ -401,7 +406,7 @@ export class Entities<E> implements EntityApi<E> {
         region.list(type, { after: after ?? undefined, limit, select: selectParameter(select) }, call),
       ({ entities }) => entities.map(({ id }) => id),
     );
-    context.warnings?.noteList();
+    this.warnings?.noteList();
     context.seenOf(type).noteList(after ?? undefined, result, select);
     const entities = result.entities.map((entity) => readOf<E>(entity, source) as Found<E>);
     return { entities, next: result.next, ...source };
@@ -419,7 +424,7 @@ export class Entities<E> implements EntityApi<E> {
 
   query<Result>(index: string, query: unknown = {}, loop?: QueryLoop): Promise<Result> {
     const { context, type } = this;
-    context.warnings?.noteList();
+    this.warnings?.noteList();
     const read = async (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
     const given = query as AnyQuery & AnyInclude;
     return readIncluding(context, type, given, read, ({ entities }) => entities) as Promise<Result>;

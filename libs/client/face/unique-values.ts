@@ -119,8 +119,8 @@ export class UniqueValues {
     if (typeof options.secret !== 'string' || options.secret.length < secretLengthMin)
       throw new TypeError(`the secret of unique values needs at least ${secretLengthMin} characters`);
     if (!(options.fields?.length > 0)) throw new TypeError('unique values need at least one field');
-    this.owners = new Entities(context, options.type);
-    this.claims = new Entities(context, options.claims);
+    this.owners = new Entities(context, options.type, null);
+    this.claims = new Entities(context, options.claims, null);
   }
 
   async create(id: string, fields: unknown, options: object = {}): Promise<void> {

@@ -1,4 +1,5 @@
 import type { TransactionChange } from '@atoll/api/types.js';
+import { invalidRequest } from '../base/errors.js';
 import { digestOf } from './request-ids.js';
 import { warnOncePerCallSite } from '../base/warn-once.js';
 import { innermostOf } from '../base/operations-of.js';
@@ -13,14 +14,17 @@ const relativeOperators: ReadonlySet<unknown> = new Set([
   ...['reserve', 'transfer'],
 ]);
 
-/** A job or a stream can run for a long time. The check forgets all uses at this limit. */
+/** A job or a stream can run for a long time. The check forgets the writes and calls at this limit. */
 const usesMax = 10_000;
 const listRead = 'list';
+/** A list, a query or `readMany`: a retry can find fewer entities. */
+const manyRead = 'many';
 const examples = {
   transact: 'transact(key, `refund ${meeting.id}`, work)',
   take: 'take(`order ${order.id}`, units, steps)',
   withReservation: 'withReservation(`order ${order.id}`, units, steps)',
 };
+const advice = 'Give each write its own purpose: update(id, fields, { purpose: `refund ${meeting.id}` }).';
 const guide = 'See "Handlers that are safe to repeat" in docs/guides/writing.md.';
 
 /**
@@ -35,12 +39,18 @@ const usesOfRequests = new WeakMap<object, Map<string, Run | undefined>>();
  *
  * It does not use the names of the steps, so it also works without an idempotency key. A call that has failed
  * does not count, because the handler may repeat it.
+ *
+ * One case is an error: a request with a key has read many entities, and changes one field again and again.
+ * It is probably a loop, whose retry finds fewer entities, and takes its first change for one that is stored.
  */
 export class PositionWarnings {
   /** What the request has done, each with the run that did it. */
   private readonly uses: Map<string, Run | undefined>;
 
-  constructor(private readonly runs: Runs) {
+  constructor(
+    private readonly runs: Runs,
+    private readonly hasKey: boolean,
+  ) {
     this.uses = usesOfRequests.get(runs.request) ?? new Map<string, Run | undefined>();
     usesOfRequests.set(runs.request, this.uses);
   }
@@ -48,6 +58,7 @@ export class PositionWarnings {
   /**
    * @param changes those of one command
    * @returns a function to call if the command fails
+   * @throws AtollError `invalid_request`
    */
   checkWrite(changes: readonly TransactionChange[], purpose: string | undefined): () => void {
     // The other entities of a transaction distinguish it, as a purpose does.
@@ -64,11 +75,15 @@ export class PositionWarnings {
           );
       }
     const [, repeated] = [...fields].find(([use]) => this.has(use)) ?? [];
+    if (repeated !== undefined && purpose === undefined && this.hasKey && this.has(manyRead))
+      throw invalidRequest(
+        `this request has read a list, a query or readMany, and changes ${repeated} of one entity twice without a purpose. Its retry could find fewer entities, and lose a change. ${advice} ${guide}`,
+      );
     if (repeated !== undefined)
       warn(
         `A request changes ${repeated} of one entity twice, ${describePurpose(purpose)}. ` +
           'If its retry skips one change, or makes them in another order, a change can be lost or made twice. ' +
-          'Give each write its own purpose: update(id, fields, { purpose: `refund ${meeting.id}` }).',
+          advice,
       );
     const added = [...fields.keys()].filter((use) => !this.has(use));
     for (const use of added) this.add(use);
@@ -97,6 +112,11 @@ export class PositionWarnings {
 
   noteList(): void {
     if (!this.has(listRead)) this.add(listRead);
+    this.noteReadOfMany();
+  }
+
+  noteReadOfMany(): void {
+    if (!this.has(manyRead)) this.add(manyRead);
   }
 
   checkNewId(purpose: string): void {
@@ -123,7 +143,7 @@ export class PositionWarnings {
     const { uses } = this;
     const currentRun = this.runs.current;
     if (isInFailed(currentRun)) return;
-    if (uses.size === usesMax) uses.clear();
+    if (uses.size === usesMax) for (const old of uses.keys()) if (old !== manyRead) uses.delete(old);
     uses.set(use, currentRun);
   }
 }

@@ -184,7 +184,7 @@ export class RequestSteps {
 
   /** The life of each write: name it, check its order, send it, and record its failure. */
   async write<T>(write: Write, send: SendWrite<T>): Promise<T> {
-    return this.begin(write, send).result;
+    return this.begin(write, send, this.checkPositions([write])[0]).result;
   }
 
   /**
@@ -203,8 +203,11 @@ export class RequestSteps {
       (write.changes.some(isConditional) ? subjectTextOf : keyOfChange)(write);
     const keyOfBatch = () => digestOf(writes.map(partOfKey).toSorted());
     const stored = this.failedBatches.size > 0 ? this.takeFailedBatch(keyOfBatch()) : undefined;
-    const started = writes.map((write) =>
-      this.begin(write, (step) => send(write, step), stored?.get(keyOfChange(write))?.shift()),
+    const repeats = writes.map((write) => stored?.get(keyOfChange(write))?.shift());
+    // All changes are checked before the first one is sent.
+    const forgets = this.checkPositions(writes.map((write, index) => (repeats[index] ? undefined : write)));
+    const started = writes.map((write, index) =>
+      this.begin(write, (step) => send(write, step), forgets[index], repeats[index]),
     );
     const keepForRetry = (isStored: readonly boolean[]): void => {
       const batch = { failed: [] as Step[], stored: new Map<string, Begun[]>() };
@@ -269,19 +272,34 @@ export class RequestSteps {
     counts?.numbers.rewind(counts.taken.splice(0));
   }
 
+  /**
+   * @returns for each write, a function to call if it fails
+   * @throws AtollError `invalid_request`. None of the writes counts then
+   */
+  private checkPositions(writes: readonly (Write | undefined)[]): readonly ((() => void) | undefined)[] {
+    const { runs, warnings } = this.parts;
+    runs.checkEffect();
+    const forgets: ((() => void) | undefined)[] = [];
+    try {
+      for (const write of writes) forgets.push(write && warnings?.checkWrite(write.changes, write.purpose));
+    } catch (error) {
+      for (const forget of forgets) forget?.();
+      throw error;
+    }
+    return forgets;
+  }
+
   /** @param stored the same change of a failed batch, which has succeeded */
   private begin<T>(
     write: Write,
     send: SendWrite<T>,
+    forget: (() => void) | undefined,
     stored?: Begun,
   ): { readonly begun: Begun | undefined; readonly result: Promise<T> } {
     const { changes, purpose } = write;
-    const { runs, warnings } = this.parts;
-    runs.checkEffect();
     const begun = stored ?? (this.numbers && this.nameWrite(write));
     const mutationId = this.mutationId(begun?.step.name ?? '', write.region);
     if (begun && purpose === undefined) begun.step.number ??= this.takeNumber(mutationId, changes);
-    const forget = stored ? undefined : warnings?.checkWrite(changes, purpose);
     const checkOrder = (sent: readonly TransactionChange[]) => {
       if (!begun) return;
       begun.sent = sent;

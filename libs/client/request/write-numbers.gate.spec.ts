@@ -24,6 +24,14 @@ describe('a retry that would store a substitute for its own write', { timeout: 1
   it.each<[string, 'item' | 'user', (session: Shop, id: string) => Promise<unknown>]>([
     ['create', 'item', ({ item }, id) => item.create(id, sale)],
     ['a batch', 'item', (session, id) => session.batch([{ type: 'item', id, create: sale }])],
+    ['update', 'item', ({ item }, id) => item.update(id, sale)],
+    ['change', 'item', ({ item }, id) => item.change(id, { field: 'sold', op: 'increment', by: 1 })],
+    ['an update in a batch', 'item', (session, id) => session.batch([{ type: 'item', id, update: sale }])],
+    [
+      'an update in a transaction',
+      'user',
+      (session, id) => session.transact([{ type: 'user', id, update: { email: id } }]),
+    ],
     [
       'retry',
       'item',
@@ -148,6 +156,7 @@ describe('a retry that rightly leaves out a write', { timeout: 120_000 }, () => 
 
   it.each<[string, (session: Shop, id: string, name: string) => Promise<unknown>]>([
     ['a purpose', ({ item }, id, name) => item.create(`${id}-${name}`, {}, { purpose: name })],
+    ['update and a purpose', ({ item }, id, name) => item.update(`${id}-${name}`, sale, { purpose: name })],
     [
       'ids from newId',
       (session, id, name) => session.item.create(`${id}-${name}-${session.newId(name)}`, {}),
@@ -162,6 +171,18 @@ describe('a retry that rightly leaves out a write', { timeout: 120_000 }, () => 
     await fails(fill(attempt('none', 'response')));
     await fill(attempt());
     expect(await idsBelow('item', id)).toHaveLength(3);
+  });
+
+  it('updates the existing entities that are left of a list', async () => {
+    const { id, attempt } = await newRequest();
+    const ids = ['a', 'b', 'c'].map((name) => `${id}-${name}`);
+    for (const one of ids) await other().item.create(one, {});
+    const sellUnsold = async ({ item }: Shop) => {
+      for (const one of await item.readMany(ids)) if (one.value?.sold === 0) await item.update(one.id, sale);
+    };
+    await fails(sellUnsold(attempt('none', 'response')));
+    await sellUnsold(attempt());
+    expect((await other().item.readMany(ids)).map(({ value }) => value?.sold)).toEqual([1, 1, 1]);
   });
 
   it('sends its first new write twice, however many writes it has left out', async () => {

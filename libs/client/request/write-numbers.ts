@@ -41,9 +41,12 @@ export interface WriteNumber {
 
 /** `type` and `id` are those of its first entity, by which a region names it. */
 interface NumberedWrite extends Holder {
+  /** Without those of `upserted`. */
   readonly targets: readonly Target[];
   /** The first entity that it creates. */
   readonly created: EntityRef | undefined;
+  /** The entities that it creates if they are missing, and whose ids may be random. */
+  readonly upserted: readonly EntityRef[];
 }
 
 /** The numbers of one attempt of a request, or of one run of the work that needs units. */
@@ -69,16 +72,22 @@ export class WriteNumbers {
 
   /** @param newIds the results of `newId`. Any other id of a new entity may be random */
   take(mutationId: string, changes: readonly TransactionChange[], newIds: ReadonlySet<string>): WriteNumber {
-    const targets = changes.map(({ type, id, ifNoneMatch }) => {
+    const upserted: EntityRef[] = [];
+    const targets = changes.map(({ type, id, kind, ifMatch, ifNoneMatch }) => {
       const isDerived = String(id)
         .match(uuidPattern)
         ?.some((uuid) => newIds.has(uuid));
-      return ifNoneMatch === undefined || isDerived ? { type, id: String(id) } : { type };
+      const entity = { type, id: String(id) };
+      if (isDerived) return entity;
+      if (ifNoneMatch !== undefined) return { type };
+      if (kind !== 'delete' && ifMatch !== '*') upserted.push(entity);
+      return entity;
     });
     this.begun.add(mutationId);
     const create = changes.find(({ ifNoneMatch }) => ifNoneMatch !== undefined);
     const created = create && { type: create.type, id: String(create.id) };
-    const write = { mutationId, type: changes[0]?.type ?? '', id: String(changes[0]?.id), targets, created };
+    const [type, id] = [changes[0]?.type ?? '', String(changes[0]?.id)];
+    const write = { mutationId, type, id, targets, created, upserted };
     const value = this.valueFor(write);
     for (const change of changes) {
       const state = stateOf(change, change.kind !== 'delete');
@@ -138,12 +147,13 @@ export class WriteNumbers {
       if (isReused) this.reuse = error;
       throw error;
     }
-    const { value, write } = number;
-    if (value === undefined || !write) return void (number.value = undefined);
+    const { value } = number;
+    if (value === undefined || !number.write) return void (number.value = undefined);
     const { type, id, mutationId } = holder;
-    const clashes = write.targets.some((target) => matches(target, holder));
-    const isFutile = clashes && !this.begun.has(mutationId) && (await this.createsExisting(write));
-    for (let waited = 0; clashes && !isFutile && !this.begun.has(mutationId); waited += pauseMillis) {
+    const clashes = (write: NumberedWrite): boolean =>
+      !this.begun.has(mutationId) && targetsOf(write).some((target) => matches(target, holder));
+    const write = clashes(number.write) ? await this.withRealCreations(number.write) : number.write;
+    for (let waited = 0; clashes(write); waited += pauseMillis) {
       if (this.failover.isClosed) throw clientClosed();
       if (waited >= branchMillis) {
         this.reuse = takenEffect(
@@ -156,7 +166,7 @@ export class WriteNumbers {
     const isKnown = this.holders.byNumber.has(value);
     this.holders.add(value, holder);
     if (!isKnown) await this.holders.lookUp(value);
-    number.value = this.valueFor(isFutile ? { ...write, targets: [] } : write);
+    number.value = this.valueFor(write);
   }
 
   /**
@@ -179,16 +189,22 @@ export class WriteNumbers {
   }
 
   /**
-   * The region will reject such a write, so it is no substitute. The handler may need that rejection before
-   * it repeats the holder, as in "create, or else update".
+   * Asks a region what the write creates. An update of an existing entity creates nothing. A `create` of one
+   * will be rejected, so it is no substitute at all. The handler may need that rejection before it repeats
+   * the holder, as in "create, or else update".
    */
-  private async createsExisting({ created }: NumberedWrite): Promise<boolean> {
-    if (!created) return false;
+  private async withRealCreations(write: NumberedWrite): Promise<NumberedWrite> {
+    if (write.created && (await this.exists(write.created))) return { ...write, targets: [], upserted: [] };
+    const found = await Promise.all(write.upserted.map((entity) => this.exists(entity)));
+    return { ...write, upserted: write.upserted.filter((_, index) => !found[index]) };
+  }
+
+  private async exists(entity: EntityRef): Promise<boolean> {
     try {
-      const { value } = await this.failover.call((region, signal) => region.read(created, { signal }));
+      const { value } = await this.failover.call((region, signal) => region.read(entity, { signal }));
       return value !== null;
     } catch (error) {
-      if (error instanceof AtollError) return false;
+      if (error instanceof RequestRejected && !error.retryable) return false;
       throw error;
     }
   }
@@ -205,10 +221,10 @@ export class WriteNumbers {
     }
   }
 
-  private valueFor({ mutationId, targets }: NumberedWrite): number {
+  private valueFor(write: NumberedWrite): number {
     const { holders, begun } = this;
-    let value = holders.numberOf(mutationId);
-    for (const target of targets) value ??= holders.findLeftOut(target, begun);
+    let value = holders.numberOf(write.mutationId);
+    for (const target of targetsOf(write)) value ??= holders.findLeftOut(target, begun);
     if (value !== undefined) return value;
     do this.count += 1;
     while (holders.byNumber.has(this.count));
@@ -220,6 +236,10 @@ export class WriteNumbers {
 export function headerOf(numbers: readonly (WriteNumber | undefined)[]): string | undefined {
   const owner = (numbers.find((one) => one?.write) ?? numbers.find((one) => one?.value !== undefined))?.owner;
   return owner?.format(numbers.map((one) => (one?.owner === owner ? one.value : undefined)));
+}
+
+function targetsOf({ targets, upserted }: NumberedWrite): readonly Target[] {
+  return [...targets, ...upserted.map(({ type }) => ({ type }))];
 }
 
 function stateOf({ type, id }: EntityRef, exists: boolean): string {
