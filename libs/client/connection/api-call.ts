@@ -1,4 +1,4 @@
-import { failFastPreference, parseTraceparent } from '@atoll/api/header-values.js';
+import { failFastPreference, parseTraceparent, sentPathHeader } from '@atoll/api/header-values.js';
 import { maxWaitMillisDefault, maxWaitMillisMax } from '@atoll/api/limits.js';
 import type { OperationName, Operations, RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { splitRoute, type HttpMethod } from '@atoll/api/operations/definition.js';
@@ -6,7 +6,7 @@ import type { CallKind } from '@atoll/api/shared-calls.js';
 import type { EntityRef, JsonObject, Problem } from '@atoll/api/types.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { NoResponse, RequestRejected } from '../base/errors.js';
+import { describeArgument, NoResponse, RequestRejected } from '../base/errors.js';
 
 /**
  * A client names an operation by its route. So it needs only the types of the table of operations, and does
@@ -134,7 +134,10 @@ export function buildCall<R extends Route>(
 ): RouteCall {
   const given = parts as { path?: UrlValues; query?: UrlValues; body?: unknown };
   if (!Number.isFinite(options.maxWaitMillis ?? 0))
-    throw notSent('invalid_request', `maxWaitMillis: expected a number, got ${options.maxWaitMillis}`);
+    throw notSent(
+      'invalid_request',
+      `maxWaitMillis: expected a number, got ${describeArgument(options.maxWaitMillis)}`,
+    );
   let path: Record<string, string> | undefined;
   let query: Record<string, string> | undefined;
   let length = 0;
@@ -166,8 +169,17 @@ export function buildCall<R extends Route>(
 export function requestOf({ route, path, query, headers, body, signal }: RouteCall): ApiCall {
   const { method, pattern } = splitRoute(route);
   const filled = pattern.replace(/:(\w+)/g, (_, name: string) => encodeURIComponent(path?.[name] ?? ''));
-  return { method, path: query ? `${filled}?${new URLSearchParams(query)}` : filled, headers, body, signal };
+  return {
+    method,
+    path: query ? `${filled}?${new URLSearchParams(query)}` : filled,
+    headers: changedByProxies.test(filled) ? { ...headers, [sentPathHeader]: filled } : headers,
+    body,
+    signal,
+  };
 }
+
+/** An encoded slash or backslash, or a segment that is one or two dots. */
+const changedByProxies = /%2F|%5C|\/\.\.?(\/|$)/;
 
 const routesThatWait: ReadonlySet<Route> = new Set(['POST /v1/transactions', 'GET /v1/barriers/:token']);
 

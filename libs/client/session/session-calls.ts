@@ -134,14 +134,15 @@ export class SessionCalls implements SessionHeader {
   }
 
   /**
-   * The header for a call to another service. While many calls run, it has a token of each, so it is joined
-   * until it fits. If no region responds, it stays as it is.
+   * The header for a response, or for a call to another service. While many calls run, it has a token of
+   * each, so it is joined until it fits. If no region responds, it stays as it is.
    */
-  async fitHeader(given: string): Promise<string> {
+  async fitHeader(given: string, use: 'request' | 'response' = 'request'): Promise<string> {
+    const lengthMax = use === 'request' ? sentTokenLengthMax : shortTokenLength;
     const { clock, timeoutMillis } = this.failover;
     const deadlineMillis = clock.monotonicMillis() + timeoutMillis;
     let header = given;
-    while (header.length > sentTokenLengthMax && clock.monotonicMillis() <= deadlineMillis) {
+    while (header.length > lengthMax && clock.monotonicMillis() <= deadlineMillis) {
       await this.shortenHeader();
       const before = header;
       header = this.header.read() ?? header;
@@ -154,7 +155,7 @@ export class SessionCalls implements SessionHeader {
     return Promise.all(this.header.sessions().map((session) => session.shorten()));
   }
 
-  private get hasLongHeader(): boolean {
+  get hasLongHeader(): boolean {
     return (this.header.read()?.length ?? 0) > shortTokenLength;
   }
 
