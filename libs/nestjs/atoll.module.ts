@@ -17,7 +17,7 @@ import { AtollDeployments } from './atoll-deployments.js';
 import { AtollExceptionFilter } from './atoll-exception.filter.js';
 import { AtollSessions } from './atoll-sessions.js';
 import { AtollHealthIndicator } from './atoll.health.js';
-import { ChangeHandlers } from './change-handlers.js';
+import { ChangeHandlers, noteStartPosition } from './change-handlers.js';
 import { ATOLL_CLIENT, ATOLL_OPTIONS, toInjectedClient, type InjectedClient } from './inject-atoll.js';
 import { LiveRoutes } from './live/live-routes.js';
 import { RequestHooks, type RequestOptions } from './request-hooks.js';
@@ -121,7 +121,7 @@ export class AtollModule implements NestModule, OnApplicationShutdown {
   }
 }
 
-function createClient(given: Options, modules: ModulesContainer): InjectedClient {
+async function createClient(given: Options, modules: ModulesContainer): Promise<InjectedClient> {
   // The providers are global. With two modules, all requests would get the clients of one of them.
   if (
     [...modules.values()].filter(
@@ -134,14 +134,18 @@ function createClient(given: Options, modules: ModulesContainer): InjectedClient
   const { user, ...options } = checkedOptions(given);
   if (typeof user !== 'function')
     throw invalidRequest('AtollModule needs the option user, such as (request) => request.user.id');
-  if (!('deployments' in options)) return toInjectedClient(connectAtoll(options));
+  if (!('deployments' in options)) {
+    const client = toInjectedClient(connectAtoll(options));
+    await noteStartPosition(client);
+    return client;
+  }
   const reject = (): never => {
     throw new Error('@InjectAtoll() names no deployment; inject AtollDeployments, and call client(name)');
   };
   return { session: reject, barrier: reject, isReady: reject, close: reject };
 }
 
-function createDeployments(given: Options, onlyClient: InjectedClient): AtollDeployments {
+async function createDeployments(given: Options, onlyClient: InjectedClient): Promise<AtollDeployments> {
   const options = checkedOptions(given);
   if (!('deployments' in options)) return new AtollDeployments(new Map([[undefined, onlyClient]]));
   const { deployments, deploymentOf } = checkedOptions(options, ['deployments', 'deploymentOf', 'user']);
@@ -157,5 +161,6 @@ function createDeployments(given: Options, onlyClient: InjectedClient): AtollDep
     clients.set(name, toInjectedClient(client));
   }
   if (clients.size === 0) throw invalidRequest('deployments: expected at least one deployment');
+  await Promise.all([...clients].map(([name, client]) => noteStartPosition(client, name)));
   return new AtollDeployments(clients);
 }

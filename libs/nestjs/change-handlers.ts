@@ -17,7 +17,8 @@ import type { InjectedClient } from './inject-atoll.js';
 /** The options of the decorator `OnChange`. */
 export interface OnChangeOptions {
   /**
-   * Where the handler starts, in each process: `now` (default), or with the first change that was ever made.
+   * Where the handler starts, in each process: with the first change that was ever made, or `now` (default),
+   * which is before any provider can read from Atoll.
    */
   readonly from?: 'now' | 'beginning';
   /**
@@ -36,6 +37,10 @@ const subscriptionKey = 'atoll:changes-of';
 
 /** All classes with `@OnChange`. */
 const decorated = new Set<Type>();
+/** The deployments that their methods follow from now on. */
+const followedFromNow = new Set<string | undefined>();
+/** The position of each client before any provider could use it; `undefined` if no region has responded. */
+const startPositions = new WeakMap<InjectedClient, Promise<string | undefined>>();
 
 /**
  * The method misses the changes that happen while its service is down, because its position is only in
@@ -81,6 +86,7 @@ export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDec
         `${String(name)} has @OnChange twice; use two methods, or a list in the option deployment`,
       );
     decorated.add(target.constructor as Type);
+    if (from === 'now') for (const one of deployments) followedFromNow.add(one);
     return subscribe(target, name, descriptor);
   };
 };
@@ -100,6 +106,22 @@ const pauseMillisMax = 30_000;
 /** The application starts after this time, also if no region responds. */
 const startMillisMax = 5_000;
 
+/**
+ * Call it before the client is injected. A provider can load a cache in its factory or in `onModuleInit`, and
+ * its handler must get all changes after that read.
+ */
+export async function noteStartPosition(atoll: InjectedClient, deployment?: string): Promise<void> {
+  if (!followedFromNow.has(deployment)) return;
+  // The handler tries again, and logs the error.
+  const position = atoll.barrier().catch(() => undefined);
+  startPositions.set(atoll, position);
+  await waitAtStart(position);
+}
+
+function waitAtStart(work: Promise<unknown>): Promise<unknown> {
+  return Promise.race([work, sleep(startMillisMax, undefined, { ref: false })]);
+}
+
 /** Runs the methods with `@OnChange`, each with a feed of its own. */
 @Injectable()
 export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
@@ -115,12 +137,12 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     @Inject(Reflector) private readonly reflector: Reflector,
   ) {}
 
-  /** Waits until each handler has a position, so that it gets the changes of the first requests. */
+  /** A class that was loaded after the client has no position yet. It must get the first requests. */
   async onApplicationBootstrap(): Promise<void> {
     const starts = this.findHandlers().map(
       (handler) => new Promise<void>((resolve) => this.running.push(this.run(handler, resolve))),
     );
-    await Promise.race([Promise.all(starts), sleep(startMillisMax, undefined, { ref: false })]);
+    await waitAtStart(Promise.all(starts));
   }
 
   /** Waits for the handlers that are running. They can still use the client. */
@@ -199,7 +221,8 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private run({ type, from, label, atoll, call }: Handler, onStart: () => void): Promise<unknown> {
     let after: string | undefined;
     return this.retry(`${label} cannot follow the changes of ${type}`, async () => {
-      after ??= from === 'beginning' ? from : await atoll.barrier();
+      if (startPositions.has(atoll)) onStart();
+      after ??= from === 'beginning' ? from : ((await startPositions.get(atoll)) ?? (await atoll.barrier()));
       onStart();
       if (this.stopping.signal.aborted) return;
       const feed = atoll

@@ -1,9 +1,9 @@
 import 'reflect-metadata';
-import { Module, type INestApplicationContext } from '@nestjs/common';
+import { Module, type INestApplicationContext, type Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Changed } from '@atoll/client';
-import { AtollModule, OnChange, type OnChangeOptions } from '@atoll/nestjs';
+import { ATOLL_CLIENT, AtollModule, OnChange, type OnChangeOptions } from '@atoll/nestjs';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
@@ -27,7 +27,7 @@ afterEach(async () => {
 });
 
 /** A service beside us, with one method per handler. */
-async function start(handlers: readonly Handler[]) {
+async function start(handlers: readonly Handler[], others: readonly Provider[] = []) {
   class Search {}
   for (const [place, { call, from }] of handlers.entries()) {
     const descriptor = { value: (change: Change) => call(change) };
@@ -38,7 +38,7 @@ async function start(handlers: readonly Handler[]) {
   class SearchModule {}
   Module({
     imports: [AtollModule.forRoot({ nearest: 'us', regions, connectMillis, user: () => 'anybody' })],
-    providers: [Search, { provide: 'alias', useExisting: Search }],
+    providers: [Search, { provide: 'alias', useExisting: Search }, ...others],
   })(SearchModule);
   const service = await NestFactory.createApplicationContext(SearchModule, { logger, abortOnError: false });
   services.add(service);
@@ -81,6 +81,16 @@ describe('@OnChange', { timeout: 60_000 }, () => {
     await view('gone');
     await expect.poll(() => index.views.get('gone'), patience).toBe(1);
     expect(index.calls.filter((id) => id === 'gone')).toHaveLength(3);
+  });
+
+  it.each(['factory', 'onModuleInit'])('gets a change just after a %s has loaded a cache', async (place) => {
+    const index = searchIndex();
+    const load = async () => void (await view(place));
+    const useFactory = async () => (place === 'factory' ? load() : { onModuleInit: load });
+    await start([index], [{ provide: 'cache', inject: [ATOLL_CLIENT], useFactory }]);
+    await view(`after ${place}`);
+    await expect.poll(() => index.calls, patience).toContain(`after ${place}`);
+    await expect.poll(() => index.views.get(place)).toBe(1);
   });
 
   it('retries a failed call before later changes, while other handlers continue', async () => {
