@@ -1,5 +1,6 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import { messageOf } from '@atoll/core/errors.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
 import { changedPartsMax, findFallback } from './find-fallback.js';
 import { hasHiddenRules } from './hidden-rules.js';
@@ -48,12 +49,31 @@ type Standard = StandardSchema['~standard'];
 function readStandard(schema: unknown): Standard {
   const standard = isRecord(schema) ? schema['~standard'] : undefined;
   if (isRecord(standard) && standard.version === 1 && typeof standard.validate === 'function') {
-    return standard as unknown as Standard;
+    const { version, vendor, jsonSchema } = standard as unknown as Standard;
+    const validate = (value: unknown) => validateWithoutThrowing(schema as StandardSchema, value);
+    return { version, vendor, validate, ...(jsonSchema && { jsonSchema }) };
   }
   throw new SchemaError(
     'invalid_value_schema',
     'a value schema must be a Standard Schema, for example z.string() of zod 4',
   );
+}
+
+/** A refinement such as `new URL(text)` throws for a bad value. That is a rejection of the value. */
+function validateWithoutThrowing(schema: StandardSchema, value: unknown): ReturnType<Standard['validate']> {
+  let result: ReturnType<Standard['validate']> | undefined;
+  try {
+    result = schema['~standard'].validate(value);
+    // zod also returns a promise after an exception. Its `safeParse` shows that exception.
+    if (isThenable(result)) (schema as { safeParse?(value: unknown): unknown }).safeParse?.(value);
+    return result;
+  } catch (error) {
+    const reason = messageOf(error);
+    if (result && reason.includes('during synchronous parse')) return result;
+    const message = `a refinement or transform has thrown for this value: ${reason.slice(0, 200).toWellFormed()}`;
+    const issue = { message, code: 'custom' };
+    return { issues: [issue] };
+  }
 }
 
 function asynchronous(): SchemaError {
@@ -104,7 +124,6 @@ function assertUsable(standard: Standard): void {
     ...tryExample(standard, value),
   }));
   const accepted = tried.filter(({ isAccepted }) => isAccepted);
-  // zod also returns a promise if a condition throws, as it may for an example that it does not expect.
   if (accepted.length === 0 && tried.some(({ isPromise }) => isPromise)) throw asynchronous();
   const checked = accepted.map(({ value }) => check(standard, value));
   if (checked.some(({ kind }) => kind === 'valid')) return;
@@ -130,19 +149,15 @@ function tryExample(
   readonly output?: Json | undefined;
   readonly issuePaths?: readonly string[];
 } {
-  try {
-    const result = standard.validate(value);
-    if (isThenable(result)) return { isPromise: true, isAccepted: false };
-    if (result.issues !== undefined)
-      return {
-        isPromise: false,
-        isAccepted: false,
-        issuePaths: result.issues.map(({ path = [] }) => pointer(path)),
-      };
+  const result = standard.validate(value);
+  if (isThenable(result)) return { isPromise: true, isAccepted: false };
+  if (result.issues === undefined)
     return { isPromise: false, isAccepted: true, output: toJson(result.value) };
-  } catch {
-    return { isPromise: false, isAccepted: false };
-  }
+  return {
+    isPromise: false,
+    isAccepted: false,
+    issuePaths: result.issues.map(({ path = [] }) => pointer(path)),
+  };
 }
 
 function tryTransform(apply: (value: unknown) => unknown, value: Json): Json | undefined {
