@@ -1,4 +1,5 @@
 import { useEffect, useRef, type KeyboardEvent } from 'react';
+import { EditorState } from '@codemirror/state';
 import { EditorView, keymap } from '@codemirror/view';
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next';
 import { liveText } from '@atoll/client/live-text';
@@ -145,7 +146,9 @@ function Description({ id, saved }: { id: string; saved: string }) {
   useEffect(() => {
     if (!isLoaded) return;
     const label = EditorView.contentAttributes.of({ 'aria-label': 'Description' });
-    const extensions = [yCollab(text, null), keys, EditorView.lineWrapping, label];
+    // Otherwise the editor counts \r\n as one character, and its positions differ from those of the text.
+    const lineEnds = EditorState.lineSeparator.of('\n');
+    const extensions = [yCollab(text, null), lineEnds, keys, EditorView.lineWrapping, label];
     const editor = new EditorView({ doc: text.toString(), extensions, parent: parent.current! });
     return () => editor.destroy();
   }, [text, isLoaded]);

@@ -24,7 +24,7 @@ export class MailerController {
   constructor(@Inject(MAILER_OPTIONS) private readonly options: MailerOptions) {}
 
   /** The topic of each region has the orders of all regions. If this throws, the event is delivered again. */
-  @EventPattern(topicOf('order'))
+  @EventPattern(topicOf('order', process.env.ATOLL_DEPLOYMENT))
   async confirm(@Payload() { id, type, subject, data }: PublishedEvent<typeof schema.entities.order>) {
     if (type === 'OrderPlaced' && data.origin === this.options.origin)
       await this.options.send({ idempotencyKey: id, order: subject, ...data.eventData });

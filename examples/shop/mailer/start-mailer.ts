@@ -15,11 +15,19 @@ export async function startMailer(brokers: string[], options: MailerOptions): Pr
       logger: ['error'],
       options: {
         client: { brokers },
-        consumer: { groupId: `mailer-${options.origin}`, maxWaitTimeInMs: 500 },
+        // With a wrong name of the topic, the start fails. Otherwise Kafka could create an empty topic.
+        consumer: {
+          groupId: `mailer-${options.origin}`,
+          maxWaitTimeInMs: 500,
+          allowAutoTopicCreation: false,
+        },
         subscribe: { fromBeginning: true },
       },
     },
   );
-  await mailer.listen();
+  await mailer.listen().catch(async (error: unknown) => {
+    await mailer.close();
+    throw error;
+  });
   return mailer;
 }

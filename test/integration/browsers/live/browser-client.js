@@ -2,6 +2,7 @@
  * The browser client of the tests in this folder. Its address says who uses it and what it shows:
  * `?user=ada&cart=1&note=2&list=a&list=b`.
  */
+import { EditorState } from '@codemirror/state';
 import { EditorView } from '@codemirror/view';
 import { yCollab } from 'y-codemirror.next';
 import { connectLive } from '@atoll/client/live';
@@ -87,7 +88,7 @@ if (parameters.has('note')) {
       editor?.destroy();
       editor = new EditorView({
         doc: text.toString(),
-        extensions: [yCollab(text, null)],
+        extensions: [yCollab(text, null), EditorState.lineSeparator.of('\n')],
         parent: document.body,
       });
     }

@@ -213,6 +213,20 @@ describe('browsers in two regions', () => {
       expect((await client.read({ type: 'note', id: 'shared' })).value).toEqual({ body: text });
   });
 
+  it('store the edits of a text with \\r\\n at the place that CodeMirror shows', async () => {
+    const note = { type: 'note', id: 'windows' };
+    const lines = 'Dear Bob,\r\n\r\nthank you.\r\n\r\nPay 100';
+    const operations = [{ field: 'body', op: 'splice', index: 0, delete: 0, insert: `${lines} EUR` }];
+    await regions.client('us').change(note, { operations }, { mutationId: newMutationId('us') });
+    const { ada, bob } = await openBoth('note=windows');
+    await ada.evaluate('focusEnd()');
+    for (const key of [...Array<string>(4).fill('Backspace'), '!']) await ada.keyboard.press(key);
+    await expect
+      .poll(async () => (await regions.client('eu').read(note)).value)
+      .toEqual({ body: `${lines}!` });
+    for (const page of [ada, bob]) await expect.poll(() => page.evaluate('editorText()')).toBe(`${lines}!`);
+  });
+
   it('show that an entity leaves one list and enters another', async () => {
     const { ada, bob } = await openBoth('list=todo&list=done');
     for (const [mover, to, from] of [
