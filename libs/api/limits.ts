@@ -75,6 +75,12 @@ export const slowestBytesPerMillis = 4;
  * two comments of an idle feed.
  */
 export const connectionIdleMillisMax = 40_000;
+
+/**
+ * Between two requests, a connection stays open for this long. A load balancer must close it first, or its
+ * next request can meet a closed socket. Those of Google Cloud do so after 600 s.
+ */
+export const keepAliveMillis = 620_000;
 /**
  * Waiting ends this long before `Atoll-Max-Wait` does, or a fifth of it if that is less, to leave time for
  * the error response.

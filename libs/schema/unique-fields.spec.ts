@@ -46,3 +46,7 @@ it.each<[string, object, object?]>([
 ])('rejects a declaration: %s', (message, ofUser, ofClaim) => {
   expect(() => declare(ofUser, ofClaim)).toThrow(message);
 });
+
+it('accepts a default of a required unique field', () => {
+  expect(() => declare({ fields: { email: string({ required: true, default: '' }) } })).not.toThrow();
+});

@@ -47,9 +47,10 @@ export function checkUniqueFields(
         'a unique field must hold one string, as lastWriterWins(z.string()) does',
         `fields.${name}`,
       );
-    if (hasDefault(field))
+    // Each creation sets a required field, and claims its value. Only older entities show the default.
+    if (hasDefault(field) && !field.isRequired)
       throw invalid(
-        'a unique field cannot have a default, because all entities without a value would share it',
+        'a unique field cannot have a default unless it is required, because all entities without a value would share it',
         `fields.${name}`,
       );
   }

@@ -124,11 +124,14 @@ export class JwtVerifier {
    * The names of the issuers that accept the token. Several can have the same `issuer`, as clusters of
    * Kubernetes often do.
    */
-  private async signersOf(token: string, { iss, aud }: JWTPayload): Promise<readonly string[]> {
+  private async signersOf(token: string, claims: JWTPayload): Promise<readonly string[]> {
+    // The access tokens of Amazon Cognito have no `aud`.
+    const audiences = claims.aud === undefined ? [claims['client_id']] : [claims.aud].flat();
     const named = [...this.issuers].filter(
-      ([, one]) => one.issuer === iss && [aud].flat().includes(one.audience),
+      ([, one]) => one.issuer === claims.iss && audiences.includes(one.audience),
     );
-    if (named.length === 0) throw rejection('its issuer (iss) and audience (aud) are not in the settings');
+    if (named.length === 0)
+      throw rejection('its issuer (iss) and audience (aud, or else client_id) are not in the settings');
     const verifyAll = () => Promise.all(named.map(([name, issuer]) => this.verify(token, name, issuer)));
     let verdicts = await verifyAll();
     if (!verdicts.includes('valid') && verdicts.includes('unknown key')) {
@@ -150,7 +153,8 @@ export class JwtVerifier {
     );
   }
 
-  private async verify(token: string, name: string, { issuer, audience }: Issuer): Promise<Verdict> {
+  /** The caller has checked the audience, and the signature covers it. */
+  private async verify(token: string, name: string, { issuer }: Issuer): Promise<Verdict> {
     const findKey = this.keys.get(name)?.findKey;
     if (findKey === undefined) return 'unknown key';
     if (this.runningChecks < runningChecksMax) this.runningChecks += 1;
@@ -158,7 +162,6 @@ export class JwtVerifier {
     try {
       const isSigned = await isSignedByOneOf(token, findKey, {
         issuer,
-        audience,
         algorithms,
         clockTolerance: notBeforeToleranceSeconds,
       });

@@ -29,6 +29,11 @@ describe('a JSON body', () => {
     );
   });
 
+  it('is rejected with its cause: its size, or its digits', () => {
+    expect(errorOf('[6.02e23]').message).toMatch(/^A number must be within.*even if it has an exponent/);
+    expect(errorOf('[99999999999999.99]').message).toMatch(/^The number has more digits/);
+  });
+
   it('is rejected for a digit after very many zeros, which must not take quadratic time', () => {
     const zeros = '0'.repeat(1_000_000);
     expect(errorOf(`[1.${zeros}1]`).code).toBe('out_of_range');

@@ -190,7 +190,7 @@ function inspect(value: Json, walk: Walk): void {
     if (!isWellFormed(value)) report(walk, 'invalid_value', badText);
   } else if (typeof value === 'number') {
     if (value === 0) walk.hasZero = true;
-    else if (!isExact(value)) report(walk, 'out_of_range', badNumber);
+    else if (!isExact(value)) report(walk, 'out_of_range', largeNumber);
   } else if (typeof value === 'object' && value !== null) {
     const { steps } = walk;
     const last = steps.push(0) - 1;
@@ -227,12 +227,14 @@ function pointerTo(steps: readonly (string | number)[]): string {
 function reportLossyNumbers(text: string, { errors }: Walk): void {
   for (const steps of lossyNumbers(text)) {
     if (errors.length >= fieldErrorsMax) return;
-    errors.push({ path: pointerTo(steps), code: 'out_of_range', detail: badNumber });
+    errors.push({ path: pointerTo(steps), code: 'out_of_range', detail: longNumber });
   }
 }
 
-const badNumber =
-  'Integers must be within ±(2^53−1), and other numbers must fit a 64-bit float without losing digits. Send longer ones as strings.';
+const largeNumber =
+  'A number must be within ±(2^53−1), about 9e15, even if it has an exponent: a larger one could be a rounded id. Send it as a string, or in a larger unit.';
+const longNumber =
+  'The number has more digits than a 64-bit float can store. Round it, or send it as a string.';
 const badText = 'The string contains U+0000 or a lone surrogate.';
 
 function fieldsError(errors: readonly FieldError[]): OperatingError {

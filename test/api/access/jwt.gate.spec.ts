@@ -110,6 +110,9 @@ describe('a region with only entries for JWTs', () => {
     ['another client of the issuer', () => issuer.issue(audience, 'stranger')],
     ['another issuer', () => sign({ iss: 'https://example.org' })],
     ['no audience', () => sign({ aud: undefined })],
+    ['no audience, and another client', () => sign({ aud: undefined, client_id: 'urn:other' })],
+    ['the audience only as its client', () => sign({ aud: 'urn:other', client_id: audience })],
+    ['an empty list of audiences', () => sign({ aud: [], client_id: audience })],
     ['no expiry', () => sign({ exp: undefined })],
     ['an expired token', () => sign({ exp: inSeconds(-1) })],
     ['a token for later', () => sign({ nbf: inSeconds(300) })],
@@ -135,6 +138,10 @@ describe('a region with only entries for JWTs', () => {
     expect(await callerOf(await sign({ ...staff, aud: ['urn:other', audience], nbf: inSeconds(10) }))).toBe(
       'staff',
     );
+  });
+
+  it('takes the client of a token without an audience, as Amazon Cognito issues it', async () => {
+    expect(await callerOf(await sign({ aud: undefined, client_id: audience }))).toBe('shop');
   });
 
   it('applies the types of the entry', async () => {

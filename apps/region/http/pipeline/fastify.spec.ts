@@ -43,3 +43,14 @@ it('receives a large body for as long as a slow link needs', async () => {
 it('rejects a body that arrives slower than any link', async () => {
   expect(await statusOfUpload(100)).toBe('504');
 });
+
+it('keeps an idle connection for longer than the 600 s of a load balancer of Google Cloud', async () => {
+  const fastify = createFastifyAdapter('us', false).getInstance() as unknown as FastifyInstance;
+  fastify.get('/', () => 'served');
+  const url = await fastify.listen({ port: 0, host: '127.0.0.1' });
+  onTestFinished(() => fastify.close());
+  const connected = once(fastify.server, 'connection');
+  await (await fetch(url)).text();
+  const [socket] = await connected;
+  expect(socket.timeout).toBeGreaterThan(600_000);
+});

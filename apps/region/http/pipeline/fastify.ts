@@ -8,6 +8,7 @@ import {
   bodyBytesMax,
   connectionIdleMillisMax,
   headerBytesMax,
+  keepAliveMillis,
   requestReceiveMillisMax,
   slowestBytesPerMillis,
 } from '@atoll/api/limits.js';
@@ -44,6 +45,7 @@ export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapt
     // Ends a body without an end. `limitSlowBodies` ends the slow ones.
     requestTimeout: requestReceiveMillisMax + batchBodyBytesMax / slowestBytesPerMillis,
     connectionTimeout: connectionIdleMillisMax,
+    keepAliveTimeout: keepAliveMillis,
     bodyLimit: batchBodyBytesMax,
     ...(usesTls
       ? { https: { ...serverOptions, handshakeTimeout: requestReceiveMillisMax } }
