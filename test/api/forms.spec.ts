@@ -15,6 +15,7 @@ const fields = {
   email: lastWriterWins(zod.string(), { default: 'none' }),
   place: lastWriterWins(zod.object({ x: zod.int() })),
   nick: multiValue(zod.string()),
+  visits: multiValue(zod.int(), { merge: (siblings) => Math.max(...siblings.map(Number)) }),
   subscribed: flag({ concurrent: 'disable-wins' }),
   locked: flag({ concurrent: 'enable-wins' }),
   status: orderedStatus(['new', 'verified', 'closed']),
@@ -104,6 +105,23 @@ describe('a form that sends back all that it has read', { timeout: 60_000 }, () 
     const before = await valueOf();
     await expect(save(edit)).rejects.toMatchObject(outdated);
     expect(await valueOf()).toEqual(before);
+  });
+
+  it('takes the result of `merge` for the value that it has read', async () => {
+    const { id, profile, valueOf } = await openProfile();
+    servers.cut();
+    for (const [visits, region] of (['us', 'eu'] as const).entries())
+      await sessionIn(region).profile.update(
+        id,
+        { visits },
+        { basedOn: await sessionIn(region).profile.read(id) },
+      );
+    servers.heal();
+    await valueOf();
+    const read = await profile.read(id);
+    await profile.update(id, { best: 9 });
+    await profile.update(id, { name: 'Ada L.', visits: read.value!.visits }, { basedOn: read });
+    expect(await valueOf()).toMatchObject({ name: 'Ada L.', visits: 1 });
   });
 
   it('does not subscribe a customer again if it has kept only the version', async () => {

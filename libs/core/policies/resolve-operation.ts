@@ -28,10 +28,11 @@ export interface ResolutionContext {
   readonly basis: 'absent' | 'version' | 'observed' | 'none';
   /** Whether the entity exists before the command. */
   readonly exists: boolean;
-  /** What reads show for a register without a value. */
-  readonly fallback?: Json | undefined;
-  /** Whether the entity has writes that the client has not observed. */
-  readonly hasUnread?: boolean;
+  /**
+   * What a read shows now: with the default, and after `merge`. Absent if the client has observed all writes
+   * of the entity.
+   */
+  readonly shownIfUnread?: (() => Json) | undefined;
   readonly wallMillis: number;
 }
 
@@ -93,11 +94,11 @@ function isUntouched({ keys, definition, operation }: InnerOperation, context: R
 
 function hasChangedSinceRead(
   { keys, definition, operation }: InnerOperation,
-  { hasUnread = false, present, fallback }: ResolutionContext,
+  { shownIfUnread }: ResolutionContext,
 ): boolean {
-  if (!hasUnread) return false;
-  const unwritten = fallback ?? definition.initial;
-  return !sameValue(operation.basedOn ?? unwritten, valueAt(present(), keys) ?? unwritten);
+  const { initial } = definition;
+  if (!shownIfUnread) return false;
+  return !sameValue(operation.basedOn ?? initial, valueAt(shownIfUnread(), keys) ?? initial);
 }
 
 const undoesUnread =
