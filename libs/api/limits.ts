@@ -81,6 +81,7 @@ export const connectionIdleMillisMax = 40_000;
  * next request can meet a closed socket. Those of Google Cloud do so after 600 s.
  */
 export const keepAliveMillis = 620_000;
+
 /**
  * Waiting ends this long before `Atoll-Max-Wait` does, or a fifth of it if that is less, to leave time for
  * the error response.

@@ -18,7 +18,7 @@ import type { InjectedClient } from './inject-atoll.js';
 export interface OnChangeOptions {
   /**
    * Where the handler starts, in each process: with the first change that was ever made, or `now` (default),
-   * which is before any provider can read from Atoll.
+   * which is before any provider can read from Atoll, if a region responds within 5 s.
    */
   readonly from?: 'now' | 'beginning';
   /**
@@ -39,8 +39,8 @@ const subscriptionKey = 'atoll:changes-of';
 const decorated = new Set<Type>();
 /** The deployments that their methods follow from now on. */
 const followedFromNow = new Set<string | undefined>();
-/** The position of each client before any provider could use it; `undefined` if no region has responded. */
-const startPositions = new WeakMap<InjectedClient, Promise<string | undefined>>();
+/** The position of each client before any provider could use it. Absent if no region has responded. */
+const startPositions = new WeakMap<InjectedClient, string>();
 
 /**
  * The method misses the changes that happen while its service is down, because its position is only in
@@ -112,10 +112,13 @@ const startMillisMax = 5_000;
  */
 export async function noteStartPosition(atoll: InjectedClient, deployment?: string): Promise<void> {
   if (!followedFromNow.has(deployment)) return;
+  const noting = atoll.barrier().then((position) => startPositions.set(atoll, position));
   // The handler tries again, and logs the error.
-  const position = atoll.barrier().catch(() => undefined);
-  startPositions.set(atoll, position);
-  await waitAtStart(position);
+  await waitAtStart(noting.catch(() => undefined));
+  if (!startPositions.has(atoll))
+    new Logger('Atoll').warn(
+      "No region has responded at the start, so @OnChange misses the changes until one does. For a cache, use from: 'beginning'",
+    );
 }
 
 function waitAtStart(work: Promise<unknown>): Promise<unknown> {
@@ -137,7 +140,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     @Inject(Reflector) private readonly reflector: Reflector,
   ) {}
 
-  /** A class that was loaded after the client has no position yet. It must get the first requests. */
+  /** Waits for handlers that have no position yet, so that they get the changes of the first requests. */
   async onApplicationBootstrap(): Promise<void> {
     const starts = this.findHandlers().map(
       (handler) => new Promise<void>((resolve) => this.running.push(this.run(handler, resolve))),
@@ -221,8 +224,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private run({ type, from, label, atoll, call }: Handler, onStart: () => void): Promise<unknown> {
     let after: string | undefined;
     return this.retry(`${label} cannot follow the changes of ${type}`, async () => {
-      if (startPositions.has(atoll)) onStart();
-      after ??= from === 'beginning' ? from : ((await startPositions.get(atoll)) ?? (await atoll.barrier()));
+      after ??= from === 'beginning' ? from : (startPositions.get(atoll) ?? (await atoll.barrier()));
       onStart();
       if (this.stopping.signal.aborted) return;
       const feed = atoll

@@ -73,7 +73,7 @@ type RangeOf<Key> = Key extends string
       : never;
 
 /** A `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
-type Time = Date | { readonly epochMilliseconds: number };
+type Time = Date | { readonly epochMilliseconds: number; toJSON(): string };
 
 type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound };
 

@@ -169,6 +169,8 @@ it("the guide's form saves line ends as \\n, and undoes no change", { timeout: 6
   await cards.create('1', { title: 'Plan', isPublic: true } as never);
   const form = await saveForm(session, '1', edited(await openForm(session, '1'), { notes: 'a\r\nb' }));
   expect(form.value).toEqual({ title: 'Plan', isPublic: true, notes: 'a\nb' });
+  await cards.create('long', { title: 'Plan', notes: 'word '.repeat(120_000) } as never);
+  await saveForm(session, 'long', edited(await openForm(session, 'long'), { title: 'Ship' }));
   await cards.update('1', { isPublic: false } as never);
   await expect(saveForm(session, '1', edited(form, { title: 'Ship' }))).rejects.toMatchObject(outdated);
 });

@@ -143,15 +143,15 @@ describe('a refund for each meeting of a query', () => {
       for (const id of 'abc') await meeting.create(id, { owner });
     };
   const cancel =
-    (hasPurpose: boolean): Work =>
+    (hasOwnPurpose: boolean): Work =>
     async ({ meeting, wallet }) => {
       for (const { id } of (await meeting.query('byOwner', { where: { owner } })).entities) {
-        await wallet.update(owner, credit, { purpose: hasPurpose ? `refund ${id}` : undefined });
+        await wallet.update(owner, credit, { purpose: hasOwnPurpose ? `refund ${id}` : 'refund' });
         await meeting.delete(id);
       }
     };
 
-  it('is found to lose credits without a purpose', async () => {
+  it('is found to lose credits with one purpose for all', async () => {
     const failure = await failureOf(check(cancel(false), plan()));
     expect(failure).toContain('write 2 of 6 (delete meeting/a)');
     expect(failure).toContain('entities.wallet.ada.credits: expected 6, got 4');

@@ -34,5 +34,5 @@ export type PublishedEvent<E> = RecordOf<
  */
 export function topicOf(type: string, deployment?: string): `atoll.${string}` {
   // For a plain string, `@EventPattern` of Nest 12 infers the payload `{}`, and rejects a typed handler.
-  return publicTopicOf(type, deployment) as `atoll.${string}`;
+  return publicTopicOf(type, deployment || undefined) as `atoll.${string}`;
 }

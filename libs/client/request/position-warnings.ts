@@ -41,7 +41,7 @@ const usesOfRequests = new WeakMap<object, Map<string, Run | undefined>>();
  * does not count, because the handler may repeat it.
  *
  * One case is an error: a request with a key has read many entities, and changes one field again and again.
- * It is probably a loop, whose retry finds fewer entities, and takes its first change for one that is stored.
+ * It is probably a loop, whose retry finds fewer entities, and mistakes its first change for a stored one.
  */
 export class PositionWarnings {
   /** What the request has done, each with the run that did it. */

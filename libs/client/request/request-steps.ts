@@ -274,7 +274,7 @@ export class RequestSteps {
 
   /**
    * @returns for each write, a function to call if it fails
-   * @throws AtollError `invalid_request`. None of the writes counts then
+   * @throws AtollError `invalid_request`. None of the writes is recorded then
    */
   private checkPositions(writes: readonly (Write | undefined)[]): readonly ((() => void) | undefined)[] {
     const { runs, warnings } = this.parts;

@@ -80,7 +80,7 @@ export function resolveOperation(
   }
 }
 
-/** A form sends back all its values. One that equals the read is not a wish of its user. */
+/** A form sends back all its values. One that equals the read was not edited. */
 function isUntouched({ keys, definition, operation }: InnerOperation, context: ResolutionContext): boolean {
   const { value = null, basedOn } = operation;
   return (

@@ -15,7 +15,7 @@ export function expected(what: string, value: Json): UnreachableValue {
   return new UnreachableValue(`expected ${what}, got ${excerpt(value)}`);
 }
 
-/** @param operator accepts the wanted value, and leaves a further one as it is */
+/** @param operator accepts the wanted value, and keeps one that is already beyond it */
 export function onlyMoves(direction: string, present: Json, operator?: string): UnreachableValue {
   const advice = operator && `To accept that without an error, write ${operator}`;
   return new UnreachableValue(`it only ${direction}, and is ${excerpt(present)} now`, advice);

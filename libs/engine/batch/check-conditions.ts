@@ -5,7 +5,7 @@
  * - `unchanged`: the listed fields still have the values of which the client sends a digest.
  * - `open`: the conflict that the command resolves is still as the client saw it.
  * - `seen`: the command undoes no write or removal that the client has not seen. A command without conditions
- *   gets this check of its fields for its `observed` version: a form is as old as its read.
+ *   gets this check of its fields for its `observed` version.
  */
 import { isOpenAsObserved } from '@atoll/core/conflicts/conflicts.js';
 import { findUnseenEffects } from '@atoll/core/conflicts/unseen-effects.js';

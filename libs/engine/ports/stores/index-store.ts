@@ -45,7 +45,7 @@ export interface IndexQuery {
   readonly in?: { readonly place: number; readonly keys: readonly Json[] } | undefined;
   /** Bounds on the field of `orderBy`, which the index must have. */
   readonly range?: KeyRange | undefined;
-  /** Of the bounds that have them: see `finerDigitsOfBound`. */
+  /** The digits after the milliseconds, for each bound that has them: see `finerDigitsOfBound`. */
   readonly finerDigits?: Readonly<Partial<Record<keyof KeyRange, string>>> | undefined;
   readonly order: 'asc' | 'desc';
   /** Position of the last entity on the previous page. */
