@@ -95,6 +95,25 @@ describe('a form that sends back all that it has read', { timeout: 60_000 }, () 
     expect(await valueOf()).toMatchObject({ name: 'Ada L.', subscribed: true, locked: false });
   });
 
+  it('keeps what another region has written to the fields that it has not touched', async () => {
+    const { id, profile, save, valueOf } = await openProfile();
+    servers.cut();
+    const theirs = { email: 'ada@example.org', nick: 'countess', place: null };
+    await sessionIn('eu').profile.update(id, theirs);
+    await save({ name: 'Ada L.' });
+    servers.heal();
+    expect(await valueOf()).toMatchObject({ ...theirs, name: 'Ada L.' });
+    expect((await profile.conflicts({ id })).conflicts).toEqual([]);
+  });
+
+  it('ends a conflict with the value that it has shown', async () => {
+    const { id, profile, save } = await openProfile();
+    await profile.update(id, { name: 'Augusta' });
+    await save({ name: 'Ada L.' });
+    await profile.update(id, { name: 'Ada L.' }, { basedOn: await profile.read(id) });
+    expect((await profile.conflicts({ id })).conflicts).toEqual([]);
+  });
+
   it.each<[string, object, object]>([
     ['a key of a map', { links: { at: { work: 'c' } } }, { links: { home: 'a' } }],
     ['an element that was added again', { tags: { add: ['old'] } }, { tags: [] }],
@@ -169,6 +188,12 @@ it("the guide's form saves line ends as \\n, and undoes no change", { timeout: 6
   await cards.create('1', { title: 'Plan', isPublic: true } as never);
   const form = await saveForm(session, '1', edited(await openForm(session, '1'), { notes: 'a\r\nb' }));
   expect(form.value).toEqual({ title: 'Plan', isPublic: true, notes: 'a\nb' });
+  const stale = await openForm(session, '1');
+  await saveForm(session, '1', edited(stale, { notes: 'c' }));
+  expect((await saveForm(session, '1', edited(stale, { title: 'Do' }))).value).toMatchObject({
+    title: 'Do',
+    notes: 'c',
+  });
   await cards.create('long', { title: 'Plan', notes: 'word '.repeat(120_000) } as never);
   await saveForm(session, 'long', edited(await openForm(session, 'long'), { title: 'Ship' }));
   await cards.update('1', { isPublic: false } as never);

@@ -244,7 +244,7 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
   });
 
   it('counts all spellings of a time, but only one spelling of another string', async () => {
-    const keys = [may, '2026-05-01T02:00:00+02:00'];
+    const keys = [may, '2026-05-01T02:00:00+02:00', '2026-05-01T02:00:00+02:00[Europe/Berlin]'];
     const count = visits.filter(({ fields }) => isSame(fields.due ?? may, may)).length;
     for (const filter of [{}, { state: 'placed' }] as const) {
       const query = { filter, count: true, ...patient } as const;
@@ -255,7 +255,7 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
       });
       expect(times).toMatchObject({ count, counts: keys.map((value) => ({ value, count })) });
       const texts = await session.order.query('byText', { ...query, in: { text: keys } });
-      expect(texts.counts).toMatchObject([{ count: 2 }, { count: 0 }]);
+      expect(texts.counts).toMatchObject([{ count: 2 }, { count: 0 }, { count: 0 }]);
     }
   });
 

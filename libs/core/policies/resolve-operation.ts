@@ -33,6 +33,8 @@ export interface ResolutionContext {
    * of the entity.
    */
   readonly shownIfUnread?: (() => Json) | undefined;
+  /** Whether the field has an open conflict at these keys. */
+  readonly hasConflictAt?: (keys: readonly string[]) => boolean;
   readonly wallMillis: number;
 }
 
@@ -64,10 +66,14 @@ export function resolveOperation(
   const inner = innermost(outerDefinition, outer);
   const path = '/then'.repeat(inner.keys.length);
   if (isUntouched(inner, context)) {
-    if (hasChangedSinceRead(inner, context))
-      return { code: 'precondition_failed', path: `${path}/value`, detail: undoesUnread };
-    // The write of a flag could win against a change in another region, without a conflict.
-    if (typeof inner.definition.initial === 'boolean') return [];
+    if (inner.definition.kind !== 'text' && hasChangedSinceRead(inner, context)) {
+      const detail = context.exists ? undoesUnread : 'The entity was deleted after your read.';
+      return { code: 'precondition_failed', path: `${path}/value`, detail };
+    }
+    // A write could win against a change in another region. But its user may choose a value to end a
+    // conflict.
+    const isFlag = typeof inner.definition.initial === 'boolean';
+    if (isFlag || !context.hasConflictAt?.(inner.keys)) return [];
   }
   try {
     const operations = operationsFor(inner, context);
@@ -86,7 +92,7 @@ function isUntouched({ keys, definition, operation }: InnerOperation, context: R
   return (
     basedOn !== undefined &&
     (context.basis === 'observed' || context.basis === 'version') &&
-    (isRegister(definition) || hasOneOperation(definition)) &&
+    (isRegister(definition) || hasOneOperation(definition) || definition.kind === 'text') &&
     sameValue(value, basedOn) &&
     !context.earlier.some((earlier) => overlaps(earlier, keys))
   );

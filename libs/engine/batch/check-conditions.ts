@@ -61,11 +61,10 @@ export function checkSeen(
     ({ path }) => conditions ?? path.length > 0,
   );
   if (unseen.length === 0) return undefined;
-  return failure(
-    'seen',
-    'the change would undo a write or removal that it has not seen; read the entity again',
-    { unseen },
-  );
+  const [field] = unseen.flatMap(({ path }) => path);
+  const place = field === undefined ? '' : ` of the field '${field}'`;
+  const detail = `the change would undo a write or removal${place} that it has not seen; read the entity again`;
+  return failure('seen', detail, { unseen });
 }
 
 /** The canonical JSON of the named fields. The other fields can be large, and are not computed. */

@@ -302,7 +302,9 @@ export function checkKey(type: EntityType, field: QueriedField, key: Json, path:
   if (field.shape === 'elements' && typeof key === 'object' && key !== null)
     throw invalid('invalid_value', path, `Name one element of the set '${field.name}'.${advice}`);
   const expected = keyTypeOf(type, field);
-  if (key === null || expected === undefined || typeof key === expected) return comparedKey(field.times, key);
+  const time = field.times === 'only' && typeof key === 'string' ? withoutZoneName(key) : key;
+  if (key === null || expected === undefined || typeof key === expected)
+    return comparedKey(field.times, time);
   throw invalid('invalid_value', path, `The field '${field.name}' needs a ${expected} here.${advice}`);
 }
 

@@ -1,6 +1,6 @@
 import type { EntityQuery, Json, JsonObject } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import { comparedKey, isInRange, keysOf } from '@atoll/core/entity/index-definition.js';
+import { comparedBound, isInRange, keysOf } from '@atoll/core/entity/index-definition.js';
 import type { KeyShape } from '@atoll/core/policies/policy-definition.js';
 
 const shapes: Readonly<Record<'by' | 'orderBy', readonly KeyShape[]>> = {
@@ -42,7 +42,8 @@ export function asSent(key: unknown): Json {
 
 /** The key that the region compares if the field has times. */
 export function asTime(key: unknown): Json {
-  return comparedKey('some', asSent(key));
+  const sent = asSent(key);
+  return typeof sent === 'string' ? comparedBound('some', sent) : sent;
 }
 
 /**
