@@ -125,7 +125,8 @@ describe('the compiler', () => {
     expectTypeOf<IndexWhere<Card, 'byTitle'>>().toEqualTypeOf<{ readonly title: string | null }>();
     expectTypeOf<{ votes: 1 }>().not.toExtend<IndexWhere<Card, 'popular'>>();
     expectTypeOf<IndexRange<Card, 'byBoard'>['gt']>().toEqualTypeOf<number | undefined>();
-    expectTypeOf<IndexRange<Card, 'byTitle'>['lte']>().toEqualTypeOf<string | Date | undefined>();
+    type Time = Date | { readonly epochMilliseconds: number; toJSON(): string };
+    expectTypeOf<IndexRange<Card, 'byTitle'>['lte']>().toEqualTypeOf<string | Time | undefined>();
     expectTypeOf<IndexRange<Card, 'byTag'>>().toBeNever();
   });
 });

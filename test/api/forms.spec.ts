@@ -37,8 +37,16 @@ const sessionIn = (region: 'us' | 'eu') => client(region, { connectMillis: 60_00
 const outdated = { code: 'precondition_failed' };
 
 const first = {
-  ...{ name: 'Ada', place: { set: { x: 1 } }, nick: 'ada', subscribed: true, locked: false, best: 5 },
-  ...{ fastest: 5, tags: ['old'], bans: ['eve'], links: { set: { home: 'a', work: 'b' } } },
+  name: 'Ada',
+  place: { set: { x: 1 } },
+  nick: 'ada',
+  subscribed: true,
+  locked: false,
+  best: 5,
+  fastest: 5,
+  tags: ['old'],
+  bans: ['eve'],
+  links: { set: { home: 'a', work: 'b' } },
 };
 
 /** A clerk in us opens the form of a profile that both regions have. */
