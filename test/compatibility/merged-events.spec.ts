@@ -1,4 +1,4 @@
-/** Concurrent events with the forms of protocol version 2, and what they merge to. */
+/** Concurrent events with the forms of protocol versions 2 and 3, and what they merge to. */
 import { describe, expect, it } from 'vitest';
 import {
   addWinsMap,
@@ -72,7 +72,37 @@ const note = (region: number, value: string, ageMillis: number): HistoryStep[] =
 ];
 const offlineSteps = [note(0, 'newest', 2_000), note(0, 'oldest', 15_000), note(1, 'between', 4_000)].flat();
 
+const dose = 'Take 10 mg\ndaily\n\nwith food';
+const saveDose = (region: number, from: string, to: string) => save(region, 'body', dose.replace(from, to));
+const toAll = [0, 1, 2, 3].flatMap((from) =>
+  [0, 1, 2, 3].map((to): HistoryStep => ({ kind: 'receive', from, to, count: 9 })),
+);
+const playSaves = (...steps: HistoryStep[]) =>
+  playHistory(type, [save(0, 'body', dose), ...toAll, ...steps], 4, 3);
+const saves: typeof histories = {
+  'equal, different and distant edits': () =>
+    playSaves(
+      saveDose(0, '10', '20'),
+      saveDose(1, '10', '20'),
+      saveDose(2, '10', '30'),
+      saveDose(3, 'food', 'tea'),
+    ),
+  'a retry beside a further save': () =>
+    playSaves(saveDose(0, '10', '20'), save(0, 'body', dose.replace('10 mg', '20 g')), {
+      kind: 'retry',
+      region: 1,
+      command: 1,
+    }),
+  'stable saves': () =>
+    playSaves(saveDose(0, '10', '20'), ...toAll, saveDose(1, '10', '30'), ...toAll, {
+      kind: 'delete',
+      region: 2,
+      origin: 2,
+    }),
+};
+
 describe.each([
+  ['saved-texts.json', type, saves],
   ['merged-events.json', type, histories],
   ['offline-changes.json', withNotes, { 'three ages': () => playHistory(withNotes, offlineSteps, 4) }],
 ] as const)('%s', (file, ofType, played: typeof histories) => {

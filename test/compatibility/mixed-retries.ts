@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { pathToFileURL } from 'node:url';
 import * as ownLibrary from '@atoll/client';
-import type { RegionClient } from '@atoll/client/admin';
+import { awaitConvergence, type RegionClient } from '@atoll/client/admin';
 import { like } from './example-data.js';
 import type schema from './schema.js';
 
@@ -14,6 +14,8 @@ interface Route {
   readonly library: 'earlier' | 'own';
   readonly region: string;
 }
+
+const savedText = 'All of us meet on Friday 🇩🇰, and Ada brings the cake.';
 
 const entitiesOf = (key: string) => [
   ...['single', 'first', 'second'].map((name) => ({ type: 'item', id: `${key}:${name}` })),
@@ -38,6 +40,8 @@ async function handle(session: Session, key: string): Promise<void> {
  */
 export class MixedRetries {
   private readonly keys: string[] = [];
+  /** By the id of the entity, which is also the key of the request. */
+  private readonly saves = new Map<string, (session: Session) => Promise<unknown>>();
 
   private constructor(
     private readonly libraries: Readonly<Record<Route['library'], Library>>,
@@ -66,6 +70,23 @@ export class MixedRetries {
     await this.retry();
   }
 
+  /** Each route saves a text of its own, and all routes retry that save at the same moment. */
+  async saveTexts(admins: readonly RegionClient[]): Promise<void> {
+    for (const route of this.routes) {
+      const key = randomUUID();
+      let version = '';
+      await this.attempt(route, `${key} created`, async ({ item }) => {
+        ({ version } = await item.create(key, { body: 'We meet on Monday 🇩🇪, and Ada brings teh cake.' }));
+      });
+      await awaitConvergence(admins, 60_000);
+      this.saves.set(key, ({ item }) =>
+        item.update(key, { body: savedText }, { basedOn: { version, value: null } }),
+      );
+    }
+    for (const [key, save] of this.saves)
+      await Promise.all(this.routes.map((route) => this.attempt(route, key, save)));
+  }
+
   /** Retries each request on each route. */
   async retry(): Promise<void> {
     for (const route of this.routes)
@@ -90,6 +111,12 @@ export class MixedRetries {
       for (const entity of this.keys.flatMap(entitiesOf)) {
         const likes = Number((await admin.read(entity)).value?.likes ?? 0);
         if (likes !== 1) failures.push(`${admin.region} counts ${entity.type}/${entity.id} ${likes} times`);
+      }
+    for (const admin of admins)
+      for (const id of this.saves.keys()) {
+        const { value, conflicts } = await admin.read({ type: 'item', id });
+        if (value?.body !== savedText || conflicts.length > 0)
+          failures.push(`${admin.region} has ${JSON.stringify([value?.body, conflicts])} in item/${id}`);
       }
     return failures;
   }

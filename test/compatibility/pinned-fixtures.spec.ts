@@ -57,6 +57,7 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-3/http-api.json.gz': '0016dd577295ea3ab51f6b4897544b4aea90fec86f7abf71510596ea44de0ca6',
   'protocol-3/migrations.json': 'eadbab7b0d040ad57000fa402b3074816c62560c1795ec1b41196e2e133da6d5',
   'protocol-3b/http-api.json.gz': '892b2f4f0f0115008809425df798d2b24f37228a05119cb4f35837664f3c397c',
+  'protocol-3b/saved-texts.json': '4e28ededa90d9a3c7bbf9be950ec2c1cb1a405fc8f7d1f7a70f7c34846579c58',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

@@ -156,6 +156,7 @@ async function upgradeFrom(
       'us-2 restarts with the earlier build': replace('us-2', earlier.program),
       'us-2 has the new build too': replace('us-2', regionProgram),
       'requests are retried with clients and regions of both builds': () => retries.begin(),
+      'saves of a text are retried in both builds': () => retries.saveTexts(admins),
       'each region creates a bounded counter': () => createStock(admins),
       'us-1 is rolled back': replace('us-1', earlier.program),
       'us-2 is rolled back': replace('us-2', earlier.program),
@@ -180,6 +181,7 @@ async function upgradeFrom(
       },
       [`${last} is upgraded`]: replace(last, regionProgram),
       'the requests are retried after the switch': () => retries.retry(),
+      'the saves are retried after the switch, with new ones': () => retries.saveTexts(admins),
     },
     expect: {
       failedRequests: 0,

@@ -1307,7 +1307,7 @@ export const mutants = [
     rule: '§4',
     name: 'the removal of a key carries no totals',
     file: 'libs/core/crdt/collections/add-wins-map.ts',
-    find: 'carried: entry && inner.carriedByRemoval?.(entry.inner, stamp.dot.actor),',
+    find: 'carried: entry && inner.carriedByRemoval?.(entry.inner, stamp.dot.actor, stamp.cluster),',
     replace: '',
     spec: 'libs/core/entity/merge-rules.spec.ts',
     test: 'concurrent with the removal of its key',

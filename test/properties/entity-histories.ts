@@ -11,6 +11,7 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import { boundMet, conflictsMetBy } from '@atoll/core/conflicts/conflicts.js';
 import { isLaterUse } from '@atoll/core/crdt/attempts.js';
+import { noClusterView, type ClusterView } from '@atoll/core/crdt/policy.js';
 import { carriedByEvent, evolve } from '@atoll/core/entity/evolve.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -188,8 +189,10 @@ interface Region {
   /** The version vector after each event, oldest first. A client may have read any of them. */
   readonly read: VersionVector[];
   readonly log: Event[];
-  /** True if it writes protocol version 2. Its writes to an absent entity are then creations. */
-  readonly isSwitched: boolean;
+  /** The protocol version that it writes. From 2 on, its writes to an absent entity are creations. */
+  readonly protocol: number;
+  /** With itself. */
+  readonly all: readonly Region[];
 }
 
 interface Command {
@@ -204,12 +207,18 @@ interface Command {
 /**
  * Runs the steps in regions that decide commands and apply events with the code of the service.
  *
- * @param switched the number of regions that write protocol version 2
+ * @param switched the number of regions that write `protocol`. The others write version 1
  * @returns all events in the order of their creation, which is one of many causal orders. Rejected commands,
  *   and retries in a region that has an attempt already, create none.
  */
-export function playHistory(type: EntityType, steps: readonly HistoryStep[], switched = 0): readonly Event[] {
-  const regions = actors.map((actor, at) => newRegion(actor, at < switched));
+export function playHistory(
+  type: EntityType,
+  steps: readonly HistoryStep[],
+  switched = 0,
+  protocol = 2,
+): readonly Event[] {
+  const regions: Region[] = [];
+  regions.push(...actors.map((actor, at) => newRegion(actor, at < switched ? protocol : 1, regions)));
   const commands: Command[] = [];
   const events: Event[] = [];
   for (const step of steps) {
@@ -248,9 +257,21 @@ function reorder(
   });
 }
 
-function newRegion(actor: Actor, isSwitched: boolean): Region {
+function newRegion(actor: Actor, protocol: number, all: readonly Region[]): Region {
   const region = { actor, seq: 0, clock: hybridClockStart, wallMillis: 1, state: emptyEntity };
-  return { ...region, read: [emptyVector], log: [], isSwitched };
+  return { ...region, read: [emptyVector], log: [], protocol, all };
+}
+
+/** Before protocol version 3, nothing is stable. */
+function clusterOf({ all, state, protocol }: Region): ClusterView {
+  const isStable = (dot: Dot): boolean =>
+    protocol >= 3 &&
+    all.every(
+      (other) =>
+        includes(other.state.seen, dot) &&
+        other.log.every((event) => includes(state.seen, event.dot) || includes(event.context, dot)),
+    );
+  return { ...noClusterView, isStable };
 }
 
 function newCommand(step: NewCommand & { readonly idOf?: number }, commands: Command[]): Command {
@@ -305,11 +326,11 @@ function createEvent(
       kind,
       operations,
       hasObserved: read !== undefined,
-      ifMatch: region.isSwitched && !state.exists ? 'absent' : 'observed' in basis ? undefined : [context],
+      ifMatch: region.protocol > 1 && !state.exists ? 'absent' : 'observed' in basis ? undefined : [context],
       // A write that has seen a delete creates the entity again.
       conditions: { seen: context },
     },
-    { ...basis, delay, mayWrite: () => region.isSwitched },
+    { ...basis, delay, cluster: clusterOf(region), mayWrite: (version) => version <= region.protocol },
   );
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
@@ -323,7 +344,7 @@ function createEvent(
     changes: decided.changes,
     mutation: { id: command.mutation, digest: command.digest },
     ...stamp,
-    ...carriedByEvent(type, state, kind, region.actor),
+    ...carriedByEvent(type, state, kind, region.actor, clusterOf(region)),
     ...(!decided.hasEffect && { noop: true }),
   };
   const event = { ...written, ...boundMet(conflictsMetBy(type, state, written), Infinity) };

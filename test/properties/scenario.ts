@@ -4,7 +4,7 @@ import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core
 import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { boundMet, conflictsMetBy, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { nameInKey } from '@atoll/core/crdt/field-key.js';
-import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
+import { noClusterView, type AnyPolicy, type Operation } from '@atoll/core/crdt/policy.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -45,6 +45,8 @@ export interface WriteOptions {
   readonly as?: string;
   /** The protocol version that the region writes. Default: 1. */
   readonly protocol?: number;
+  /** The region takes all its events for stable. */
+  readonly isStable?: boolean;
   /** The command requires that the entity does not exist. */
   readonly creates?: boolean;
 }
@@ -203,7 +205,13 @@ export class Scenario {
     at: RegionName,
     kind: 'update' | 'delete',
     operations: readonly Operation[],
-    { observed, protocol = 1, creates, as = `command-${(this.mutations += 1)}` }: WriteOptions,
+    {
+      observed,
+      protocol = 1,
+      creates,
+      isStable = false,
+      as = `command-${(this.mutations += 1)}`,
+    }: WriteOptions,
   ): this {
     const region = this.region(at);
     this.wallMillis += 1;
@@ -227,8 +235,10 @@ export class Scenario {
       ...(JSON.stringify(operations).includes('"op":"splice"') && { ifMatch: [context] }),
       ...(creates && { ifMatch: 'absent' as const }),
     };
+    const cluster = { ...noClusterView, isStable: (dot: Dot) => isStable && includes(context, dot) };
     const decided: AcceptedChanges | RejectedCommand = decideChange(this.entityType, region.state, command, {
       ...stamp,
+      cluster,
       mayWrite: (version) => version <= protocol,
     });
     this.rejection = decided.kind === 'rejected' ? decided : undefined;
@@ -237,7 +247,7 @@ export class Scenario {
     const entity = { type: this.entityType.name, id: '1' };
     const mutation = { id: as, digest: '' };
     const envelope = { shard: 0, prev: '', entity, kind, schemaVersion: 1, mutation };
-    const carried = carriedByEvent(this.entityType, region.state, kind, region.actor);
+    const carried = carriedByEvent(this.entityType, region.state, kind, region.actor, cluster);
     const event = { ...envelope, ...stamp, ...carried, changes: decided.changes };
     this.receive(region, {
       ...event,

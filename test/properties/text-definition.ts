@@ -5,6 +5,8 @@
 import { applyUpdate, Doc } from 'yjs';
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { compareEvents } from '@atoll/core/crdt/attempts.js';
+import { hashOf } from '@atoll/core/crdt/text/hash-of.js';
 import { idsFrom, type IdRanges } from '@atoll/core/crdt/text/id-ranges.js';
 import {
   charactersOf,
@@ -26,6 +28,9 @@ interface Action {
   readonly update?: TextUpdate;
   /** The other properties of the change, as JSON. */
   readonly marks?: string;
+  /** Of a save: the key, the digest and the inserted length of each edit. */
+  readonly places?: readonly (readonly number[])[];
+  readonly followed?: readonly number[];
 }
 
 type Edit = Required<Action>;
@@ -41,7 +46,10 @@ type Id = `${number}:${number}`;
  * - a splice inserted it, and a removal had seen any attempt of the command;
  * - a splice inserted it, and a later attempt has the same digests, or has deleted all that its attempt has;
  * - a splice inserted it in an attempt that is no creation, and another attempt is one;
- * - a splice inserted it, and an edit deletes the same character of another attempt that it was shown.
+ * - a splice inserted it, and an edit deletes the same character of another attempt that it was shown;
+ * - a save inserted it, and a later concurrent save has an edit with the same key, unless one follows an
+ *   attempt of the other;
+ * - a splice inserted it, an earlier attempt has deleted more than its attempt, and one of them has places.
  *
  * @param log of an entity with one field
  * @param key of the text, if the field is a map
@@ -78,12 +86,16 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
       editsOf(edit).flatMap(({ update }) => listOf(update[kind]));
     const creating = all.filter((edit) => marksOf(edit).includes('isCreation'));
     const ofCommand = creating.length > 0 ? creating : all;
-    const hides = (later: Edit): boolean =>
-      compareTimes(later.event.time, splice.event.time) > 0 &&
-      (marksOf(later) === marksOf(splice) ||
-        idsOf(splice, 'deleted').every((id) =>
-          [...idsOf(later, 'deleted'), ...idsOf(splice, 'itemIds')].includes(id),
-        ));
+    const covers = (one: Edit, other: Edit): boolean =>
+      marksOf(one) === marksOf(other) ||
+      idsOf(other, 'deleted').every((id) =>
+        [...idsOf(one, 'deleted'), ...idsOf(other, 'itemIds')].includes(id),
+      );
+    const hasPlaces = ({ event }: Edit): boolean => JSON.stringify(event.changes).includes('"places"');
+    const hides = (other: Edit): boolean =>
+      covers(other, splice) &&
+      (compareTimes(other.event.time, splice.event.time) > 0 ||
+        (!covers(splice, other) && [other, splice].some(hasPlaces)));
     if (!ofCommand.includes(splice) || ofCommand.some(hides) || ofCommand.some(isRemoved)) return inserted;
     const shownAt = (version: VersionVector): Event | undefined =>
       ofCommand.findLast(({ event }) => includes(version, event.dot))?.event;
@@ -103,7 +115,18 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
       });
   }
 
+  function hiddenBySaves(save: Edit): readonly Id[] {
+    const { event, update, places } = save;
+    const keys = edits
+      .filter((other) => !isLost(other) && !follows(other, save) && !follows(save, other))
+      .filter((other) => compareEvents(other.event, event) > 0 && !includes(other.event.context, event.dot))
+      .flatMap((other) => other.places.map(([key]) => key));
+    const inserted = [...listOf(update.itemIds)];
+    return places.flatMap(([key, , length]) => inserted.splice(0, length).filter(() => keys.includes(key)));
+  }
+
   const deleted = [
+    ...edits.flatMap(hiddenBySaves),
     ...edits
       .filter((edit) => isLost(edit) || isRemoved(edit))
       .flatMap(({ update }) => listOf(update.itemIds)),
@@ -118,14 +141,31 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
 
 function actionsOf(event: Event, rule: DeleteRule, key: string | undefined): readonly Action[] {
   if (event.kind === 'delete') return rule === 'update-wins' ? [{ event, index: 0 }] : [];
-  return event.changes.flatMap(({ change }, index): readonly Action[] => {
+  return event.changes.flatMap(({ change, carried }, index): readonly Action[] => {
     const { at, remove, then = change } = change as JsonObject;
     if ((at ?? remove) !== key) return [];
     if (remove !== undefined) return [{ event, index }];
     const { update, ...marks } = then as JsonObject;
+    const { places = [], follows: followed = [] } = (carried ?? {}) as Pick<Action, 'places'> & {
+      follows?: [];
+    };
     const bytes = decodeBase64(update as string) as Uint8Array;
-    return [{ event, index, update: readTextUpdate(bytes) as TextUpdate, marks: JSON.stringify(marks) }];
+    return [
+      {
+        event,
+        index,
+        update: readTextUpdate(bytes) as TextUpdate,
+        marks: JSON.stringify(marks),
+        places,
+        followed,
+      },
+    ];
   });
+}
+
+function follows(one: Edit, { event, places }: Edit): boolean {
+  const command = hashOf(JSON.stringify([event.caller ?? '', event.mutation.id]));
+  return one.followed.includes(hashOf(String([command, ...places.map((place) => place.slice(0, 2))])));
 }
 
 function isSameCommand(a: Event, b: Event): boolean {

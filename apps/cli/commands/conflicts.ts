@@ -7,6 +7,7 @@ import {
   fieldsOfPastRestore,
   fitToRelease,
   restoreSide,
+  savedTextOf,
   type RegionClient,
 } from '@atoll/client/admin';
 import { isBlankPage, pagesOf, unchangedFields } from '@atoll/client/internal';
@@ -330,8 +331,11 @@ function showConflict(conflict: Conflict, output: Output): void {
  * Formats the changes of a side, for example `{"value":"AUTUMN"}`. In a conflict with a delete, each change
  * follows its field.
  */
-function changeText(conflict: Conflict, { kind, changes }: ConflictSide): string {
+function changeText(conflict: Conflict, side: ConflictSide): string {
+  const { kind, changes } = side;
   if (kind === 'delete') return 'delete';
+  const text = savedTextOf(conflict, side);
+  if (text !== undefined) return JSON.stringify(text);
   return changes
     .map(({ field, change }) => `${field === conflict.field ? '' : `${field} `}${JSON.stringify(change)}`)
     .join(', ');

@@ -1,13 +1,14 @@
 import { computed, signal } from '@preact/signals';
 import type { Conflict, ConflictSide, EntityTypeDescription, HistoryEntry } from '@atoll/api/types.js';
-import { AtollError, keepPresent, restoreSide, type Restoration } from '@atoll/client/admin';
+import { AtollError, keepPresent, restoreSide, restoreText, type Restoration } from '@atoll/client/admin';
+import { valueAt } from '@atoll/core/policies/resolve-operation.js';
 import { clientOf } from '../cli-requests.js';
 import { hasSeen, newestFirst } from '../entities/merge-histories.js';
 import { formatError } from '../format.js';
-import { formatFields } from '../format-value.js';
+import { formatFields, formatValue } from '../format-value.js';
 import { readEntity, type EntityHere } from '../region-reads.js';
 import { formatWriteError, UnconfirmedWrites } from '../unconfirmed-writes.js';
-import { describeSide, describeWrite, sidesOf, type EntityPlace } from './describe-conflict.js';
+import { describeSide, describeWrite, isOfText, sidesOf, type EntityPlace } from './describe-conflict.js';
 import { prepareRestoration, readOpen, type Restored } from './restore.js';
 
 /** One of the results that a user can choose. */
@@ -48,7 +49,7 @@ export class DecisionView {
     if (!this.loaded.value) return [];
     const { conflict, entity } = this.loaded.value;
     if (conflict.field === '*') return this.choicesAfterDelete(this.loaded.value);
-    return sidesOf(conflict, this.regions)
+    const ofSides = sidesOf(conflict, this.regions)
       .map((side) => {
         const text = describeSide(side, conflict);
         return {
@@ -60,6 +61,18 @@ export class DecisionView {
         };
       })
       .filter(({ text }, index, all) => all.findIndex((other) => other.text === text) === index);
+    const merged = isOfText(conflict) ? valueAt(entity.value, [conflict.field, ...conflict.path]) : undefined;
+    if (typeof merged !== 'string') return ofSides;
+    // After a compaction, only this choice may be left.
+    const text = formatValue(merged);
+    const ofMerge = {
+      key: 'merged',
+      text,
+      action: 'Keep the merge',
+      restoration: restoreText(conflict, merged),
+    };
+    const known = ofSides.filter(({ restoration }) => restoration.kind !== 'impossible');
+    return known.some((choice) => choice.text === text) ? known : [...known, ofMerge];
   });
 
   /**
@@ -69,6 +82,7 @@ export class DecisionView {
   readonly before = computed(() => {
     if (!this.loaded.value || this.place.path.length > 0) return undefined;
     const { conflict, entries } = this.loaded.value;
+    if (isOfText(conflict)) return undefined;
     const sides = conflict.sides.map(({ dot }) => entries.find((entry) => entry.dot === dot));
     const [common] = entries
       .filter(({ dot }) => sides.every((side) => side !== undefined && hasSeen(side.context, dot)))

@@ -8,7 +8,7 @@ import { useKeys } from '../keys.js';
 import { LongText } from '../long-text.js';
 import { Link, pathTo } from '../navigation.js';
 import { DecisionView, type Choice } from './decision-view.js';
-import { describePlace, sidesOf, type EntityPlace } from './describe-conflict.js';
+import { describePlace, isOfText, sidesOf, type EntityPlace } from './describe-conflict.js';
 
 interface DecisionProps {
   readonly place: EntityPlace;
@@ -62,7 +62,8 @@ export function Decision(props: DecisionProps) {
         {decided !== undefined ? (
           <strong>Decided: {shorten(decided)}.</strong>
         ) : (
-          field !== '*' && 'Until someone decides, readers get all values.'
+          field !== '*' &&
+          `Until someone decides, readers get ${isOfText(loaded.conflict) ? 'a merge of these texts' : 'all values'}.`
         )}
       </p>
       {view.before.value !== undefined && (

@@ -1,4 +1,5 @@
 import type { Conflict, ConflictPlace, ConflictSide, Json } from '@atoll/api/types.js';
+import { savedTextOf } from '@atoll/client/admin';
 import { isObject } from '@atoll/core/encoding/json.js';
 import { describeChange } from '../entities/describe-change.js';
 import { formatAge } from '../format.js';
@@ -38,7 +39,8 @@ export function describeSide(side: ConflictSide, place: ConflictPlace): string {
   if (side.kind === 'delete') return 'deleted';
   if (place.field === '*')
     return side.changes.map(({ field, change }) => describeChange(field, change)).join(', ');
-  return describeWrite(innerChange(side));
+  const text = savedTextOf(place, side);
+  return text === undefined ? describeWrite(innerChange(side)) : formatValue(text);
 }
 
 /** Describes a change of one place. A write of a register is its value, even as JSON. */
@@ -54,8 +56,10 @@ export const sidesOf = ({ sides }: Conflict, regions: readonly string[]): readon
 /** Why the merge kept these sides. */
 export function describeReason({ field, decision, sides }: Conflict): string {
   if (field === '*') return decision === 'user' ? 'An edit wins over a delete' : 'A delete wins over an edit';
-  if (decision === 'user') return 'The field keeps all values';
   const change = innerChange(sides[0]);
+  if (isTextEdit(change))
+    return decision === 'user' ? 'Saves of the same lines are merged' : 'The field keeps all texts';
+  if (decision === 'user') return 'The field keeps all values';
   if (!isObject(change)) return 'Off wins over on';
   if (change['value'] === undefined && change['to'] === undefined) return 'A removal wins over an add';
   const latest = (isKept: boolean): number =>
@@ -64,6 +68,10 @@ export function describeReason({ field, decision, sides }: Conflict): string {
   // A past conflict can have only lost sides.
   return `The last write wins${Number.isFinite(millis) ? `, by ${formatAge(millis)}` : ''}`;
 }
+
+export const isOfText = ({ sides }: Conflict): boolean => isTextEdit(innerChange(sides[0]));
+
+const isTextEdit = (change: Json): boolean => isObject(change) && change['update'] !== undefined;
 
 /**
  * The last change of a side, without the keys of the maps around it. An increment is never the cause of a

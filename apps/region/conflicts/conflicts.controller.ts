@@ -86,7 +86,9 @@ function conflictResponse(values: MergedValues, conflict: ListedConflict, query:
       kind: side.kind,
       changes: changesForClients(side.changes),
       ...(side.undeclared?.length && { undeclared: side.undeclared }),
-      ...(hasValues && side.kind === 'update' && { value: values.forClients(entity, side.value) }),
+      ...((hasValues ? side.kind === 'update' : 'value' in side) && {
+        value: values.forClients(entity, side.value),
+      }),
     })),
     metBy: metBy ? formatDot(metBy, shard) : null,
     version: version ? encodeVersion(version) : null,

@@ -22,7 +22,7 @@ import type { OperationTable } from './definition.js';
 
 const decision = z.enum(['user', 'rule']).meta({
   description:
-    'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`',
+    'Who decides: a `user`, because the field keeps all values, two saves of a text have changed the same lines, or an edit brought a deleted entity back, or a `rule`',
 });
 
 const conflictsQuery = z
@@ -67,7 +67,7 @@ const side = z
       .meta({ description: 'Its changes at the place of the conflict; for `*`, all of them' }),
     value: z.record(z.string(), json).nullable().optional().meta({
       description:
-        'Only for an update, and only where `removed` is present: the entity before the delete reached its region. Null if unknown',
+        'Only for an update, if the query names the entity. Where `removed` is present: the entity before the delete reached its region. For a text: its field as it was saved. Null if unknown',
     }),
     undeclared: z.array(z.string()).optional().meta({
       description:

@@ -85,8 +85,8 @@ export function isOpenAsObserved(
 function conflictsAt(type: TypeOptions, state: EntityState, { fieldKey, path }: Place): readonly Conflict[] {
   if (fieldKey === everyField) return conflictsWithDeletes(type, state);
   if (!state.fields.has(fieldKey)) return [];
-  const found = policyOf(fieldKey).conflictsAt?.(state.fields.get(fieldKey), path) ?? [];
-  return found.map((conflict) => ({ fieldKey, path: conflict.path, ...commandsAmong(conflict, state) }));
+  const found = policyOf(fieldKey).conflictsAt?.(state.fields.get(fieldKey), path, !state.exists) ?? [];
+  return found.map((conflict) => ({ fieldKey, ...conflict, ...commandsAmong(conflict, state) }));
 }
 
 function conflictsWithDeletes({ onDelete }: TypeOptions, state: EntityState): readonly Conflict[] {
@@ -258,4 +258,21 @@ export function isWithin(place: Place, outer: Place): boolean {
  */
 export function isLeftToUsers({ onDelete }: TypeOptions, fieldKey: Place['fieldKey']): boolean {
   return fieldKey === everyField ? onDelete === 'update-wins' : policyOf(fieldKey).replacesObserved;
+}
+
+/** Whether a key has texts. Users decide their conflicts of saves, but not those of creations. */
+export function hasSaves(fieldKey: Place['fieldKey']): boolean {
+  return fieldKey !== everyField && policyOf(fieldKey).hasSaves === true;
+}
+
+/** The open conflicts at these keys that no rule can decide. */
+export function conflictsToDecide(
+  type: TypeOptions,
+  state: EntityState,
+  fieldKeys: readonly Place['fieldKey'][],
+): readonly Conflict[] {
+  const keys = fieldKeys.filter((key) => isLeftToUsers(type, key) || hasSaves(key));
+  return openConflicts(type, state, keys).filter(
+    ({ fieldKey, isOfSaves }) => isOfSaves ?? !hasSaves(fieldKey),
+  );
 }

@@ -59,7 +59,8 @@ export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
   readonly note: string | undefined;
   /**
    * The value of the entity before the delete reached this side's region. Only an update has it, in an open
-   * conflict at `*` of a query for one entity.
+   * conflict at `*` of a query for one entity. In a conflict of a text, it has only that field, as it was
+   * saved.
    */
   readonly value?: JsonObject | undefined;
   /**

@@ -1,4 +1,4 @@
-import { countConflicts, isLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
+import { conflictsToDecide, countConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Edit } from '@atoll/core/encoding/edits-between.js';
 import { encodeEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -79,7 +79,7 @@ export function entityRow(
   const row = { entity, shard, state: json.state, value: json.value };
   const counts = countConflicts(type, state);
   if (!counts) return row;
-  const needsDecision = Object.keys(counts).some((key) => isLeftToUsers(type, key as Place['fieldKey']));
+  const needsDecision = conflictsToDecide(type, state, Object.keys(counts) as Place['fieldKey'][]).length > 0;
   return { ...row, conflicts: canonicalText(counts), ...(needsDecision && { needsDecision }) };
 }
 

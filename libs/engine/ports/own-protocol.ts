@@ -10,7 +10,9 @@ export const ownProtocol: ProtocolRange = { version: 3, oldest: 2 };
  * The corrections that wait for the switch to `ownProtocol.version`, because an earlier version would misread
  * their events. The status lists them, each as a clause.
  */
-export const awaitedCorrections: readonly string[] = [];
+export const awaitedCorrections: readonly string[] = [
+  'concurrent saves of one line in a text count once, or have a conflict',
+];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {
   return one.version >= other.oldest && other.version >= one.oldest;

@@ -1,4 +1,4 @@
-import { isLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
+import { hasSaves, isLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { count, list, object, optional, text } from '@atoll/core/encoding/codec.js';
 import { declaredName, declaredPlaces, named } from '@atoll/core/entity/declared-fields.js';
@@ -120,13 +120,19 @@ export class ConflictLists {
   async summary(limit: number): Promise<readonly FieldConflicts[]> {
     const found: FieldConflicts[] = [];
     for (const type of this.typesOf({})) {
+      const ofUsers = new Map<string, Pick<FieldConflicts, 'entities' | 'conflicts'>>();
       for (const decision of ['user', 'rule'] as const) {
         const fields = chooseFields(type, { decision });
         if (fields.size === 0) continue;
         const range = { type: type.name, from: '', limit, needsDecision: decision === 'user' };
-        const counts = (await this.context.log.conflicts.countConflicts(range)).filter(({ fieldKey }) =>
-          fields.has(fieldKey),
-        );
+        const counts = (await this.context.log.conflicts.countConflicts(range))
+          .map((all) => {
+            // A text has conflicts of both kinds, and the second count includes the first.
+            const { entities = 0, conflicts = 0 } = ofUsers.get(all.fieldKey) ?? {};
+            if (hasSaves(all.fieldKey)) ofUsers.set(all.fieldKey, all);
+            return { ...all, entities: all.entities - entities, conflicts: all.conflicts - conflicts };
+          })
+          .filter(({ fieldKey, entities }) => fields.has(fieldKey) && entities > 0);
         found.push(...named(type, counts).map((one) => ({ ...one, type: type.name, decision })));
       }
     }
@@ -186,7 +192,7 @@ export class ConflictLists {
 
   /** @returns the fault that has ended the list of the entity */
   private async *stepsInEntity(
-    { state, id }: ConflictQuery,
+    { state, id, decision }: ConflictQuery,
     fields: ChosenFields,
     after: Position,
   ): AsyncGenerator<Step, LogFault | undefined> {
@@ -198,9 +204,10 @@ export class ConflictLists {
     // The values for a restore need replays, so only a query for one entity gets them.
     for await (const step of state === 'open'
       ? conflicts.open(after, id !== undefined)
-      : conflicts.past(after)) {
+      : conflicts.past(after, id !== undefined)) {
       if (step.kind !== 'step') return step;
-      yield { position: { entity, ...step.position }, conflict: step.conflict };
+      const isChosen = decision === undefined || decision === step.conflict?.decision;
+      yield { position: { entity, ...step.position }, conflict: isChosen ? step.conflict : undefined };
     }
     return undefined;
   }
@@ -243,13 +250,16 @@ export class ConflictLists {
 
 /**
  * Selects the fields for a query. The decision is `user` if a user has to choose a value, and `rule` if the
- * merge has chosen.
+ * merge has chosen. A text can have both.
  */
 function chooseFields(type: EntityType, query: Pick<ConflictQuery, 'field' | 'decision'>): ChosenFields {
   return new Map(
     declaredPlaces(type)
       .filter((key) => query.field === undefined || query.field === declaredName(type, key))
-      .map((key) => [key, isLeftToUsers(type, key) ? 'user' : 'rule'] as const)
+      .map(
+        (key) =>
+          [key, (hasSaves(key) && query.decision) || (isLeftToUsers(type, key) ? 'user' : 'rule')] as const,
+      )
       .filter(([, decision]) => query.decision === undefined || query.decision === decision),
   );
 }

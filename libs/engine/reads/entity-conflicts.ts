@@ -3,6 +3,7 @@ import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks
 import {
   comparePaths,
   everyField,
+  hasSaves,
   isWithin,
   openConflicts,
   registerWritesAt,
@@ -11,9 +12,17 @@ import {
 import { attemptsOf, canonicalDotOf, compareEvents, includesAttemptOf } from '@atoll/core/crdt/attempts.js';
 import { nameInKey, policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import type { ChangeScope } from '@atoll/core/crdt/policy.js';
+import { isSave } from '@atoll/core/crdt/text/saved-places.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
-import { declaredName, entityValue, named, type Named } from '@atoll/core/entity/declared-fields.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import {
+  declaredFields,
+  declaredName,
+  entityValue,
+  named,
+  type Named,
+} from '@atoll/core/entity/declared-fields.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
 import { changedUndeclared } from '@atoll/core/entity/undeclared-data.js';
@@ -84,6 +93,8 @@ const cachedEventsMax = 16;
 export class EntityConflicts {
   /** The events of recently listed sides, by `dotKey`. */
   private readonly events = new Map<string, Event>();
+  /** One save can be a side at many keys of a map. */
+  private readonly statesAfter = new WeakMap<Event, Promise<EntityState | undefined>>();
   private readonly scopes = new WeakMap<FieldChange, ChangeScope>();
 
   constructor(
@@ -96,7 +107,7 @@ export class EntityConflicts {
   /**
    * Lists the open conflicts after a position.
    *
-   * @param withValues whether to replay the entity for the values of a conflict with a delete
+   * @param withValues whether to replay the entity for the values of a conflict with a delete, or of a text
    */
   async *open(
     { place: after }: PositionInEntity,
@@ -110,8 +121,9 @@ export class EntityConflicts {
     for (const { conflict, place } of remaining) {
       const fault = await this.readSides(conflict);
       if (fault) return yield fault;
+      const isOfDelete = conflict.fieldKey === everyField;
       const values =
-        withValues && conflict.fieldKey === everyField ? await this.valuesForRestore(conflict) : {};
+        withValues && (await (isOfDelete ? this.valuesForRestore(conflict) : this.savedTexts(conflict)));
       yield {
         kind: 'step',
         position: { place },
@@ -125,7 +137,10 @@ export class EntityConflicts {
    * compaction keeps such an event only as a side of another conflict, and may have deleted the sides that it
    * refers to.
    */
-  async *past({ entry: after }: PositionInEntity): AsyncGenerator<Step | LogFault, void> {
+  async *past(
+    { entry: after }: PositionInEntity,
+    withValues: boolean,
+  ): AsyncGenerator<Step | LogFault, void> {
     const { entityLog, logged } = this;
     const found = await entityLog.baseSnapshot(logged);
     if (found.kind !== 'found') return yield found;
@@ -138,6 +153,7 @@ export class EntityConflicts {
           event,
           after && sameDot(after, event.dot) ? after.index + 1 : 0,
           found.baseSnapshot.state,
+          withValues,
         );
     }
   }
@@ -147,6 +163,7 @@ export class EntityConflicts {
     { dot, met = [] }: Event,
     from: number,
     compacted: EntityState,
+    withValues: boolean,
   ): AsyncGenerator<Step | LogFault, void> {
     for (const [index, entry] of [...met.entries()].slice(from)) {
       const step = { kind: 'step', position: { entry: { ...dot, index } } } as const;
@@ -156,7 +173,8 @@ export class EntityConflicts {
       }
       const fault = await this.readSides(entry);
       if (fault) return yield fault;
-      const conflict = { ...this.describeConflict(entry, compacted), metBy: dot };
+      const values = withValues && (await this.savedTexts(entry));
+      const conflict = { ...this.describeConflict(entry, compacted), ...values, metBy: dot };
       if (conflict.sides.length < sidesOf(entry).length) {
         // A compaction may have deleted the event meanwhile, with only some of its sides.
         const found = await this.entityLog.baseSnapshot(this.logged);
@@ -225,9 +243,32 @@ export class EntityConflicts {
       field: this.nameOf(conflict),
       path,
       policy,
-      decision: this.fields.get(fieldKey) ?? 'rule',
+      decision: this.decisionOf(conflict),
       sides,
     };
+  }
+
+  /** A past conflict does not say whether it was between saves, so its events must show that. */
+  private decisionOf(conflict: Conflict): ConflictDecision {
+    if (!hasSaves(conflict.fieldKey)) return this.fields.get(conflict.fieldKey) ?? 'rule';
+    const changes = sidesOf(conflict).flatMap((dot) => this.attemptOfSide(conflict, dot)?.changes ?? []);
+    const hasSave = changes.some((change) => isSave(change) && this.writesPlace(conflict, change));
+    return (conflict.isOfSaves ?? hasSave) ? 'user' : 'rule';
+  }
+
+  /** A user cannot read the change of a text. So each side gets its field as it was saved. */
+  private async savedTexts(conflict: Conflict): Promise<Partial<Pick<ListedConflict, 'sides'>>> {
+    if (!hasSaves(conflict.fieldKey)) return {};
+    const { entityLog, logged } = this;
+    const fields = declaredFields(logged.type, [this.nameOf(conflict)]);
+    const sides: ConflictSide[] = [];
+    for (const side of this.describeConflict(conflict).sides) {
+      const event = this.attemptOfSide(conflict, side.dot);
+      const replay = ({ dot, context }: Event) => stateAtVersion(entityLog, logged, withDot(context, dot));
+      const state = event && (await getOrPut(this.statesAfter, event, () => replay(event)));
+      sides.push({ ...side, value: state && entityValue(logged.type, state, undefined, fields) });
+    }
+    return { sides };
   }
 
   /**

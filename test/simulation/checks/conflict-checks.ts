@@ -98,7 +98,9 @@ export class ConflictChecks {
       const row = database.entities.get(entityKey(entity))!;
       const name = `${entityKey(entity)} in ${region}`;
       checkConflictCounts(name, row, type, state);
-      const needsDecision = openConflicts(type, state).some(({ fieldKey }) => isLeftToUsers(type, fieldKey));
+      const needsDecision = openConflicts(type, state).some(
+        ({ fieldKey, isOfSaves }) => isOfSaves ?? isLeftToUsers(type, fieldKey),
+      );
       check(
         needsDecision === (row.needsDecision ?? false),
         `§4: needsDecision of ${name} is ${row.needsDecision}`,

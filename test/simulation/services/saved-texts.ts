@@ -1,4 +1,6 @@
 import { includes } from '@atoll/core/clocks/version-vector.js';
+import { openConflicts } from '@atoll/core/conflicts/conflicts.js';
+import { isSave } from '@atoll/core/crdt/text/saved-places.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { storedValue } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -12,6 +14,9 @@ import { request } from '../world/clients.js';
 import type { SimWorld } from '../world/sim-world.js';
 
 const savedPrefix = `${probePrefix}saved-`;
+const contestedPrefix = `${probePrefix}contested-`;
+const firstDose = 'Take 10 mg\ndaily';
+const doses = ['20', '20', '20', '20', '100', '35'];
 const users = [0, 1, 2];
 const wait = { maxWaitMillis: 800 };
 
@@ -23,43 +28,118 @@ const editedBy = (text: string, user: number): string => text.replaceAll(`old${u
 
 /**
  * Several regions create the same text. Users then change separate words of it, and each saves the whole
- * text. Some creations and saves are retried in another region.
+ * text. In other texts, they change the same word, beside deletes and erasures.
  */
-export async function saveTexts(world: SimWorld, random: SeededRandom, spanMillis: number): Promise<void> {
-  const set = async (
-    region: string,
-    entity: EntityRef,
-    value: string,
-    basis: Partial<Command>,
-  ): Promise<void> => {
-    const operations = [{ field: 'body', op: 'set', value }];
-    const command: Command = {
-      entity,
-      kind: 'update',
-      mutationId: world.mutationId(region),
-      operations,
-      ...basis,
-    };
-    const regions = random.chance(0.5) ? [region, random.pick(world.others(region))] : [region];
-    await Promise.all(
-      regions.map((to) => request(world, to, (service) => service.commands.handle(command, wait))),
-    );
-  };
-  const edit = async (entity: EntityRef, user: number): Promise<void> => {
-    const region = random.pick(world.regions);
-    const read = await request(world, region, (service) => service.reader.read(entity, wait));
-    if (!read || read instanceof OperatingError || typeof read.value?.body !== 'string') return;
-    await set(region, entity, editedBy(read.value.body, user), { observed: read.seen });
+export async function saveTexts(
+  world: SimWorld,
+  random: SeededRandom,
+  { spanMillis, hasErasures }: { readonly spanMillis: number; readonly hasErasures: boolean },
+): Promise<void> {
+  const edit = (entity: EntityRef, user: number): Promise<void> =>
+    saveText(world, random, entity, (text) => editedBy(text, user));
+  const create = (region: string, entity: EntityRef, text: string): Promise<void> =>
+    set(world, random, region, { entity, operations: setting(text), ifMatch: 'absent' });
+  const contest = async (number: number): Promise<void> => {
+    await world.pause(random.fraction() * spanMillis);
+    const entity = { type: 'note', id: contestedPrefix + number };
+    await create(random.pick(world.regions), entity, firstDose);
+    for (let round = 0; round < 3; round += 1) {
+      await world.pause(random.between(100, 1_200));
+      const kind = random.chance(0.3) && hasErasures ? 'erase' : 'delete';
+      const removal = { entity, kind, operations: [] } as const;
+      await Promise.all([
+        contestDose(world, random, entity),
+        random.chance(0.12) && set(world, random, random.pick(world.regions), removal),
+      ]);
+    }
   };
   const write = async (number: number): Promise<void> => {
     await world.pause(random.fraction() * spanMillis);
     const entity = { type: 'note', id: savedPrefix + number };
     const regions = world.regions.filter(() => random.chance(0.7));
-    await Promise.all(regions.map((region) => set(region, entity, firstText, { ifMatch: 'absent' })));
+    await Promise.all(regions.map((region) => create(region, entity, firstText)));
     await world.pause(random.between(0, 1_500));
     await Promise.all(users.map((user) => edit(entity, user)));
   };
-  await Promise.all(Array.from({ length: 8 }, (_, number) => write(number)));
+  await Promise.all(Array.from({ length: 12 }, (_, number) => (number < 6 ? write : contest)(number)));
+}
+
+/** Users save a dose at the same moment. Some save the same one. */
+export async function contestDose(world: SimWorld, random: SeededRandom, entity: EntityRef): Promise<void> {
+  const change = (text: string): string => (text || firstDose).replace(/\d+/, random.pick(doses));
+  await Promise.all(users.map(() => saveText(world, random, entity, change)));
+}
+
+async function saveText(
+  world: SimWorld,
+  random: SeededRandom,
+  entity: EntityRef,
+  change: (text: string) => string,
+): Promise<void> {
+  const region = random.pick(world.regions);
+  const read = await request(world, region, (service) => service.reader.read(entity, wait));
+  if (!read || read instanceof OperatingError || typeof read.value?.body !== 'string') return;
+  await set(world, random, region, {
+    entity,
+    operations: setting(change(read.value.body)),
+    observed: read.seen,
+  });
+}
+
+const setting = (value: string): Command['operations'] => [{ field: 'body', op: 'set', value }];
+
+/** Half of the commands are retried in another region. */
+async function set(
+  world: SimWorld,
+  random: SeededRandom,
+  region: string,
+  part: Pick<Command, 'entity' | 'operations'> & Partial<Command>,
+): Promise<void> {
+  const command: Command = { kind: 'update', mutationId: world.mutationId(region), ...part };
+  const regions = random.chance(0.5) ? [region, random.pick(world.others(region))] : [region];
+  await Promise.all(
+    regions.map((to) => request(world, to, (service) => service.commands.handle(command, wait))),
+  );
+}
+
+/**
+ * After the switch to version 3, a contested text has a dose that a user has saved, or has had a conflict.
+ */
+export function checkContestedTexts(world: SimWorld, database: MemoryDatabase): void {
+  for (const { entity, shard, type, state } of storedEntities(database)) {
+    const name = entityKey(entity);
+    const events = (database.shard(shard).histories.get(name) ?? []).map(({ bytes }) => readEvent(bytes));
+    const hasOpen = openConflicts(type, state).some(({ isOfSaves }) => isOfSaves);
+    check(state.exists || !hasOpen, `§4: the deleted ${name} has a conflict of saves`);
+    if (!entity.id.startsWith(contestedPrefix) || events.length !== state.events) continue;
+    const carries = ({ changes, carried }: Event, part: string): boolean =>
+      JSON.stringify([changes.map((change) => change.carried), carried]).includes(`"${part}"`);
+    const saves = events.filter(({ changes }) => changes.some(isSave));
+    if (events.some((event) => carries(event, 'stable'))) world.tally('save forgotten');
+    const hasConflict =
+      hasOpen || events.some(({ met = [] }) => met.some(({ fieldKey }) => fieldKey !== '*'));
+    if (hasOpen) world.tally('conflict of saves');
+    const isConcurrent = (a: Event, b: Event) => !includes(a.context, b.dot) && !includes(b.context, a.dot);
+    const isBeside = (event: Event) =>
+      saves.some((save) => save.mutation.id !== event.mutation.id && isConcurrent(save, event));
+    if (events.some((event) => event.kind === 'delete' && isBeside(event)))
+      world.tally('save beside a delete');
+    const others = events.filter((event) => event.context.size > 0 && !saves.includes(event));
+    if (hasConflict || others.some(({ kind, noop }) => kind === 'delete' || !noop)) continue;
+    if (
+      events.some(
+        ({ changes, context }) =>
+          context.size === 0 && !(changes[0]?.change as JsonObject | undefined)?.isCreation,
+      )
+    )
+      continue;
+    const text = storedValue(state)?.['body:text'] as string;
+    check(
+      ['10', ...doses].some((dose) => text === firstDose.replace('10', dose)),
+      `§4: ${name} is ${JSON.stringify(text)} without a conflict`,
+    );
+    if (saves.some(isBeside)) world.tally('equal saves');
+  }
 }
 
 /** After the switch, a text has its first words once, and the edits of each save. */

@@ -2,6 +2,7 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
 import { stageOf, type Stage } from '../checks/purge-checks.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
+import { contestDose } from '../services/saved-texts.js';
 import { command, verifyUnderLoad } from '../verification/verify-regions.js';
 import type { Client } from './clients.js';
 import { briefTypes, visitsField } from './entity-types.js';
@@ -39,7 +40,16 @@ export class BriefEntities {
     await create(random.pick(world.regions));
     while (world.now < this.untilMillis) {
       const kind = swarm.has('erasures') && random.chance(0.3) ? 'erase' : 'delete';
+      let saving: Promise<void> | undefined;
+      if (entity.type === 'profile' && swarm.has('texts')) {
+        // The first saves write the text, and the second ones meet the delete.
+        await contestDose(world, random, entity);
+        await world.pause(random.between(0, 300));
+        saving = contestDose(world, random, entity);
+        world.tally('saves before a purge');
+      }
       await client.sendAtOnce({ entity, kind, operations: [] }, [random.pick(world.regions)]);
+      await saving;
       await this.until(() => regionsAt('closed').length > 0);
       const [unaware] = regionsAt('deleted');
       if (unaware !== undefined && random.chance(0.3)) {

@@ -41,7 +41,7 @@ const featureShares = {
   // Several regions create one entity.
   creations: 0.4,
   // Users save whole texts.
-  texts: 0.3,
+  texts: 0.45,
   // Users send back whole forms.
   forms: 0.4,
   // The last region starts for the first time during the run.

@@ -1,5 +1,6 @@
 import type {
   Conflict,
+  ConflictPlace,
   ConflictSide,
   EntityTypeDescription,
   FieldOperation,
@@ -111,6 +112,8 @@ function restoreDeclared(
     return { kind: 'delete', operations: [], left: [] };
   }
   if (isOpen && conflict.field === '*') return restoreEntity(type, conflict, side, present);
+  const text = savedTextOf(conflict, side);
+  if (text !== undefined) return restoreText(conflict, text);
   const reset = conflict.field === '*' ? undefined : restoreCounter(type, conflict, side, present);
   if (reset) return { kind: 'update', operations: [reset], left: [] };
   // The write that met a past conflict may have brought the increment back.
@@ -150,6 +153,21 @@ export function fieldsOfPastRestore(
   if (metBy === null || kind === 'delete' || value === null) return undefined;
   const fields = [...new Set(operations.map((operation) => operation.field))];
   return fields.every((name) => Object.hasOwn(value, name)) ? fields : undefined;
+}
+
+/** The text that a side has saved; `undefined` in other conflicts, and if the region could not compute it. */
+export function savedTextOf({ field, path }: ConflictPlace, { value }: ConflictSide): string | undefined {
+  const text = field === '*' ? undefined : valueAt(value ?? null, [field, ...path]);
+  return typeof text === 'string' ? text : undefined;
+}
+
+/** If that text already shows, `set` writes nothing. The empty splice then ends the conflict. */
+export function restoreText({ field, path }: Conflict, value: string): Restoration {
+  const operations: readonly Operation[] = [
+    { op: 'set', value },
+    { op: 'splice', index: 0, delete: 0, insert: '' },
+  ];
+  return { kind: 'update', operations: operations.map((one) => ({ field, ...atKeys(path, one) })), left: [] };
 }
 
 /**

@@ -9,6 +9,7 @@ import {
   isNoop,
   onlyRemoves,
   type Attempt,
+  type ClusterView,
   type Decision,
   type DecisionStamp,
   type JsonForm,
@@ -87,6 +88,7 @@ export function addWinsMap<Inner, InnerChange>(
     description: { name: 'add-wins-map', of: inner.description },
     valueSchema: inner.valueSchema,
     replacesObserved: inner.replacesObserved,
+    hasSaves: inner.hasSaves,
 
     initial: () => new ChunkedMap(),
     isInitial: (state) => state.isEmpty,
@@ -121,8 +123,10 @@ export function addWinsMap<Inner, InnerChange>(
         entries.remove(entry, { event, carried: isObject(carried) ? propertyOf(carried, key) : undefined }),
       ),
     ...(carriedByRemoval && {
-      carriedByRemoval: (state: State, actor: Actor) =>
-        definedProperties([...state].map(([key, entry]) => [key, carriedByRemoval(entry.inner, actor)])),
+      carriedByRemoval: (state: State, actor: Actor, cluster?: ClusterView) =>
+        definedProperties(
+          [...state].map(([key, entry]) => [key, carriedByRemoval(entry.inner, actor, cluster)]),
+        ),
     }),
     ...(reset && {
       reset: (state: State) => mapEntries(state, (entry) => ({ marks: [], inner: reset(entry.inner) })),
@@ -155,7 +159,9 @@ export function addWinsMap<Inner, InnerChange>(
     },
     ...(conflictsAt && {
       conflictsAt: (state: State, path: readonly string[]) =>
-        conflictsOfEntries(state, path, (entry, below) => conflictsAt.call(inner, entry.inner, below)),
+        conflictsOfEntries(state, path, (entry, below) =>
+          conflictsAt.call(inner, entry.inner, below, !entries.isPresent(entry)),
+        ),
     }),
     leavesConflictOpen: (change) => change.kind === 'at' && inner.leavesConflictOpen?.(change.then) === true,
     writesAt(state, [key = '', ...below]) {
@@ -210,7 +216,7 @@ function decide<Inner, InnerChange>(
     return {
       kind: 'accepted',
       change: read,
-      carried: entry && inner.carriedByRemoval?.(entry.inner, stamp.dot.actor),
+      carried: entry && inner.carriedByRemoval?.(entry.inner, stamp.dot.actor, stamp.cluster),
       ...(entry && { steps: cachedJson(inner, entry.inner, 'encode').length }),
     };
   }

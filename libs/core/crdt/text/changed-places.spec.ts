@@ -180,7 +180,7 @@ describe('the places of a splice', () => {
     changedPlaces(
       from,
       { index: 0, remove: from.length, insert: to },
-      { isComputed: true, placesMax: 1_000, stepsMax: Infinity, ...options },
+      { isComputed: true, version: 3, placesMax: 1_000, stepsMax: Infinity, ...options },
     ).places.map(({ index, remove, insert }) => `${index} -${from.slice(index, index + remove)} +${insert}`);
 
   // Regions of two releases must find the same places. Do not change these examples.
@@ -194,7 +194,24 @@ describe('the places of a splice', () => {
     ['a  b', 'a b\n', ['2 -  +', '4 - +\n']],
     ['a tea', 'a teapot', ['5 - +pot']],
   ])('are fixed for %j and %j', (from, to, places) => {
-    expect(placesOf(from, to)).toEqual(places);
+    for (const version of [2, 3]) expect(placesOf(from, to, { version })).toEqual(places);
+  });
+
+  it.each([
+    ['🇩🇪🇫🇷', '🇩🇰🇫🇷', '0 -🇩🇪 +🇩🇰'],
+    ['👍🏽!', '👎🏽!', '0 -👍🏽 +👎🏽'],
+    ['👩‍🔬', '👨‍🔬', '0 -👩‍🔬 +👨‍🔬'],
+    ['ที่นี่', 'ทั่นี่', '0 -ที่ +ทั่'],
+    ['か\u3099き', 'く\u3099き', '0 -か\u3099 +く\u3099'],
+  ])('replace a whole character of %j, after the switch to version 3', (from, to, place) => {
+    expect(placesOf(from, to)).toEqual([place]);
+    expect(placesOf(from, to, { version: 2 })).not.toEqual([place]);
+  });
+
+  it('are the changed lines if there are too many words, after the switch to version 3', () => {
+    const [from, to] = ['a b c\nsame\nd e f', 'x b z\nsame\nu e w'];
+    expect(placesOf(from, to, { placesMax: 3 })).toEqual(['0 -a b c +x b z', '11 -d e f +u e w']);
+    expect(placesOf(from, to, { placesMax: 3, version: 2 })).toHaveLength(1);
   });
 
   it('turn the old text into the new one', async () => {

@@ -16,7 +16,7 @@ import { comparedLengthMax, comparisonStepsPerCharacter, stepsPer } from './text
  * Whitespace is never a token. Otherwise a few equal spaces could outweigh an unchanged word.
  *
  * All attempts of a command must find the same places, or the text can show the insertions of both
- * (`retried-insertions.ts`). So nothing here depends on time or on the Unicode tables of Node, and the tests
+ * (`retried-insertions.ts`). So nothing here depends on time or on a dictionary, and the tests
  * have fixed examples that an update of the library must not change.
  */
 
@@ -36,6 +36,8 @@ export interface ComparisonOptions {
    * whole. Any other splice changes nothing outside of its range.
    */
   readonly isComputed: boolean;
+  /** The protocol version. Until the switch to 3, a retry in a region of 0.2 must find the same places. */
+  readonly version: 2 | 3;
   readonly placesMax: number;
   readonly stepsMax: number;
 }
@@ -50,24 +52,34 @@ export interface ChangedPlaces {
 const contextMax = 1_000;
 const linePattern = /[^ \t\r\n][^\r\n]*/g;
 /** A word of a script with spaces, or one other character. */
-const wordPattern = /[\w\u00c0-\u0dff\u10a0-\u135f\u1e00-\u1fff\uac00-\ud7af]+|[^ \t\r\n]/gu;
+const word = /[\w\u00c0-\u0dff\u10a0-\u135f\u1e00-\u1fff\uac00-\ud7af]+|[^ \t\r\n]/gu;
+/**
+ * What belongs to the character before it: a mark, a skin tone, the tag of a flag, or a joined emoji. A newer
+ * Node can know further marks.
+ */
+const attached = String.raw`[\p{M}\p{EMod}\u{e0020}-\u{e007f}]|\u200d[^ \t\r\n]`;
+const wordPatterns = {
+  2: word,
+  3: new RegExp(String.raw`(?:\p{RI}{2}|${word.source})(?:${attached})*`, 'gu'),
+};
 
-/** The places that a splice really changes. Beyond a bound, that is the splice itself. */
+/** The places that a splice really changes. Beyond a bound, those are its lines, or the splice itself. */
 export function changedPlaces(text: string, splice: Place, options: ComparisonOptions): ChangedPlaces {
-  const { isComputed, placesMax, stepsMax } = options;
+  const { isComputed, version, placesMax, stepsMax } = options;
   if (placesMax < 1 || Math.max(splice.remove, splice.insert.length) > comparedLengthMax)
     return { places: [splice], steps: 0 };
   const whole = isComputed ? widened(text, splice) : splice;
   const length = whole.remove + whole.insert.length;
   const comparison = new Comparison(text, Math.min(stepsMax, comparisonStepsPerCharacter * length));
-  const places = comparison
-    .split(whole, linePattern)
-    ?.flatMap((lines) => comparison.split(lines, wordPattern) ?? lines);
+  const lines = comparison.split(whole, linePattern);
+  const words = lines?.flatMap((some) => comparison.split(some, wordPatterns[version]) ?? some);
+  const places = version === 3 && words && words.length > placesMax ? lines : words;
   if (!places || places.length > placesMax) return { places: [splice], steps: comparison.steps };
   return { places, steps: comparison.steps + places.length * stepsPer.place };
 }
 
-function widened(text: string, { index, remove, insert }: Place): Place {
+/** The same edit as a replacement of whole lines. */
+export function widened(text: string, { index, remove, insert }: Place): Place {
   let [start, end] = [index, index + remove];
   while (start > 0 && index - start < contextMax && text[start - 1] !== '\n') start -= 1;
   while (end < text.length && end - index - remove < contextMax && text[end] !== '\n') end += 1;

@@ -51,6 +51,26 @@ export function coversIds(all: IdRanges, some: IdRanges): boolean {
   });
 }
 
+/** The parts of a run that are among the ids, counted from its start. */
+export function offsetsIn({ client, clocks: [start, end] }: IdRange, ids: IdRanges): readonly ClockRange[] {
+  return (ids.get(client) ?? [])
+    .filter(([from, to]) => from < end && to > start)
+    .map(([from, to]) => [Math.max(from, start) - start, Math.min(to, end) - start]);
+}
+
+export function overlapsIds(a: IdRanges, b: IdRanges): boolean {
+  for (const [client, own] of a) {
+    const others = b.get(client) ?? [];
+    for (let [i, j] = [0, 0]; i < own.length && j < others.length;) {
+      const [one, other] = [own[i] as ClockRange, others[j] as ClockRange];
+      if (one[1] <= other[0]) i += 1;
+      else if (other[1] <= one[0]) j += 1;
+      else return true;
+    }
+  }
+  return false;
+}
+
 /** Fast path: usually one range is added that continues the last one, because users type forwards. */
 function unionOfRanges(a: readonly ClockRange[], b: readonly ClockRange[]): readonly ClockRange[] {
   const last = a.at(-1);
@@ -87,4 +107,9 @@ export function decodeIds(json: Json): IdRanges {
       return { client: storedNumber(client), clocks: [storedNumber(from), storedNumber(to)] };
     }),
   );
+}
+
+export function decodeRange(json: Json | undefined): ClockRange {
+  const [from, to] = storedArray(json);
+  return [storedNumber(from), storedNumber(to)];
 }

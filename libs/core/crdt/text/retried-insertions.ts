@@ -2,14 +2,17 @@ import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import { includes, type VersionVector } from '../../clocks/version-vector.js';
 import { assert } from '../../encoding/assert.js';
 import { getOrPut } from '../../encoding/collections.js';
-import type { Json } from '../../encoding/json.js';
+import { isObject, type Json } from '../../encoding/json.js';
+import type { FieldChange } from '../../events/event.js';
 import type { Attempt, EventStamp } from '../policy.js';
 import { decodeDot, encodeDot, storedArray, storedNumber } from '../state-codec.js';
 import {
   coalesced,
   coversIds,
+  decodeRange,
   idsFrom,
   noIds,
+  offsetsIn,
   unionOfIds,
   type ClockRange,
   type IdRange,
@@ -66,11 +69,15 @@ interface UpdatedInsertions {
   readonly deleted: IdRanges;
 }
 
-/** @param content has the added attempt, whose characters are not hidden yet */
+/**
+ * @param content has the added attempt, whose characters are not hidden yet, unless a save has hidden them
+ * @param saves the offsets that edits have deleted in the runs of saves
+ */
 export function linkInsertions(
   before: readonly RetriedInsertion[],
   content: TextContent,
   attempts: readonly Attempt<TextChange>[],
+  saves: readonly { readonly run: IdRange; readonly deleted: readonly ClockRange[] }[],
 ): UpdatedInsertions {
   assert(attempts.length > 1, 'only a command with several attempts is linked');
   const dots = attempts.map(({ event }) => event.dot);
@@ -78,7 +85,15 @@ export function linkInsertions(
   // of its region gives way to them, even if it is later.
   const creating = attempts.filter(({ changes }) => changes.some(({ isCreation }) => isCreation));
   const ranked = creating.length > 0 ? creating : attempts;
-  const shown = ranked.filter((one, at) => !ranked.slice(at + 1).some((later) => hides(later, one)));
+  // Around the switch to protocol version 3, an earlier attempt can have found larger places than a later
+  // one.
+  const coversLater = (earlier: Attempt<TextChange>, later: Attempt<TextChange>): boolean =>
+    [earlier, later].some(({ event }) => event.changes?.some(hasPlaces)) &&
+    hides(earlier, later) &&
+    !hides(later, earlier);
+  const shown = ranked.filter(
+    (one, at) => !ranked.some((other, place) => (place > at ? hides(other, one) : coversLater(other, one))),
+  );
   const hasRun = (some: typeof attempts, { dot }: InsertedRun): boolean =>
     some.some(({ event }) => sameDot(event.dot, dot));
   const isOfCommand = ({ attempts: known }: RetriedInsertion): boolean =>
@@ -86,6 +101,8 @@ export function linkInsertions(
   const earlier = before.filter(isOfCommand);
   const deletedOf = (run: InsertedRun): readonly ClockRange[] =>
     earlier.find(({ runs }) => runs.some((known) => compareRuns(known, run) === 0))?.deleted ??
+    saves.find(({ run: { client, clocks } }) => client === run.client && clocks[1] === run.clocks[1])
+      ?.deleted ??
     offsetsIn(run, content.deletedIdsOf(run.client));
   const groups = equalRuns(attempts);
   const linked = groups
@@ -116,6 +133,11 @@ function hides(later: Attempt<TextChange>, earlier: Attempt<TextChange>): boolea
   const idsOf = ({ changes }: Attempt<TextChange>, kind: 'deleted' | 'itemIds'): IdRanges =>
     changes.reduce((all, { update }) => unionOfIds(all, update[kind]), noIds);
   return coversIds(unionOfIds(idsOf(later, 'deleted'), idsOf(earlier, 'itemIds')), idsOf(earlier, 'deleted'));
+}
+
+/** Whether a change is a save or a creation of a text, in protocol version 3. */
+export function hasPlaces({ carried }: FieldChange): boolean {
+  return isObject(carried) && Array.isArray(carried.places);
 }
 
 function digestsOf({ changes }: Attempt<TextChange>): string {
@@ -149,7 +171,7 @@ function equalRuns(attempts: readonly Attempt<TextChange>[]): readonly (readonly
 }
 
 /** The one run of ids that a splice inserts; `undefined` if the update has none, or several. */
-function insertedRun({ itemIds }: TextUpdate): IdRange | undefined {
+export function insertedRun({ itemIds }: TextUpdate): IdRange | undefined {
   const [entry, ...others] = itemIds;
   if (entry === undefined || others.length > 0) return undefined;
   const [client, [clocks, ...further]] = entry;
@@ -198,13 +220,6 @@ export function followDeletions(
   return { retried, deleted: idsFrom(deleted) };
 }
 
-/** The parts of a run that are among the ids, counted from its start. */
-function offsetsIn({ client, clocks: [start, end] }: IdRange, ids: IdRanges): readonly ClockRange[] {
-  return (ids.get(client) ?? [])
-    .filter(([from, to]) => from < end && to > start)
-    .map(([from, to]) => [Math.max(from, start) - start, Math.min(to, end) - start]);
-}
-
 function idsAt(
   { client, clocks: [start, end] }: IdRange,
   offsets: readonly ClockRange[],
@@ -231,9 +246,4 @@ export function decodeInsertion(json: Json): RetriedInsertion {
     }),
     deleted: storedArray(deleted).map(decodeRange),
   };
-}
-
-function decodeRange(json: Json | undefined): ClockRange {
-  const [from, to] = storedArray(json);
-  return [storedNumber(from), storedNumber(to)];
 }

@@ -34,12 +34,24 @@ export const comparedLengthMax = 150_000;
 export const comparisonStepsPerCharacter = 100;
 
 /**
- * Most places that one splice changes separately. Each adds up to three items. The last 20% of the items are
- * left to single replacements, so that saves with many places do not fill the text.
+ * Most places that one splice changes separately. Each adds up to four items, or three in protocol version 2.
+ * The last 20% of the items are left to single replacements, so that saves with many places do not fill the
+ * text.
  */
-export function placesMaxAt(items: number): number {
-  return Math.min(1_000, Math.floor((0.8 * itemsMax - items) / 3));
+export function placesMaxAt(items: number, version: 2 | 3): number {
+  return Math.min(1_000, Math.floor((0.8 * itemsMax - items) / (version === 3 ? 4 : 3)));
 }
+
+/**
+ * Most numbers that the state has for saves that are not stable, which is about 100 KB for each side of a
+ * network partition. A further save relies on the whole text, which takes no more space. So a long partition
+ * cannot fill the entity.
+ */
+export const savedNumbersMax = 10_000;
+/** What a save counts besides its places. Each concurrent save is compared with it. */
+export const numbersPerSave = 40;
+/** A save lists this many of the last saves. The retry of an older one can cause a needless conflict. */
+export const followedSavesMax = 8;
 
 /** A creation with ids from its content adds a client, and competes with earlier ones for the start. */
 export const clientsMaxAtCreation = 100;

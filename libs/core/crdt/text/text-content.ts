@@ -252,12 +252,17 @@ export function placesToUpdate(
   content: TextContent,
   client: number,
   places: readonly Place[],
+  version: 2 | 3,
 ): (Integrated & { readonly update: TextUpdate }) | Excess | 'long' {
   const delta: object[] = [];
+  // yjs throws on an empty deletion at the end of the text.
+  const deletionOf = (length: number): readonly object[] => (length > 0 ? [{ delete: length }] : []);
   let [end, removed, inserted] = [0, 0, 0];
   for (const { index, remove, insert } of places) {
-    // yjs throws on an empty deletion at the end of the text.
-    delta.push({ retain: index - end }, ...(remove > 0 ? [{ delete: remove }] : []), { insert });
+    // After the first deleted character, a new word does not compete with an insertion at either end.
+    const isInside = version === 3 && remove > 1 && insert !== '';
+    const head = isInside ? 1 + Number(isWithinPair(content.text, index + 1)) : remove;
+    delta.push({ retain: index - end }, ...deletionOf(head), { insert }, ...deletionOf(remove - head));
     end = index + remove;
     removed += remove;
     inserted += insert.length;

@@ -1,6 +1,6 @@
 import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import type { Json } from '../../encoding/json.js';
-import { hasSeen, type EventStamp, type FieldConflict } from '../policy.js';
+import { hasSeen, type EventStamp } from '../policy.js';
 import { decodeDot, encodeDot, storedArray, storedNumber } from '../state-codec.js';
 
 /*
@@ -55,9 +55,8 @@ export function creationsAfterWrite(
 }
 
 /** No side is lost, because the text shows all of them. */
-export function conflictsOfTextCreations(creations: readonly TextCreation[]): readonly FieldConflict[] {
-  const kept = creations.filter((one) => rivalsOf(one, creations).length > 0).map(({ dot }) => dot);
-  return kept.length > 0 ? [{ path: [], kept, lost: [] }] : [];
+export function creationsInConflict(creations: readonly TextCreation[]): readonly Dot[] {
+  return creations.filter((one) => rivalsOf(one, creations).length > 0).map(({ dot }) => dot);
 }
 
 /** The creations that have an open conflict with this one. */

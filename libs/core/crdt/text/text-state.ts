@@ -7,11 +7,13 @@ import {
 } from '../../clocks/version-vector.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
 import { canonicalText } from '../../encoding/canonical-json.js';
-import type { Json, JsonObject } from '../../encoding/json.js';
+import { isObject, type Json, type JsonObject } from '../../encoding/json.js';
 import { objectJson } from '../cached-json.js';
 import {
   hasSeen,
   type Attempt,
+  type ClusterView,
+  type FieldConflict,
   type JsonForm,
   type Stamp,
   type StampedChange,
@@ -27,9 +29,11 @@ import {
   removeInsertions,
   type RetriedInsertion,
 } from './retried-insertions.js';
+import { carriedStable } from './saved-places.js';
 import { emptyContent, TextContent } from './text-content.js';
 import {
   creationsAfterWrite,
+  creationsInConflict,
   decodeTextCreation,
   encodeTextCreation,
   unseenCreations,
@@ -37,6 +41,7 @@ import {
   type TextCreation,
 } from './text-creations.js';
 import { quotedText } from './text-document.js';
+import { conflictOfSaves, decodeSaves, encodeSaves, noSaves, savesAfter, type Saves } from './text-saves.js';
 import { deletionOf, readTextUpdate, type TextChange } from './text-update.js';
 
 /*
@@ -64,6 +69,8 @@ export interface TextState {
   readonly retried: readonly RetriedInsertion[];
   /** The creations with ids from their content that no removal had seen. */
   readonly creations: readonly TextCreation[];
+  /** The saves of a whole text that a concurrent one can still meet, and their conflicts. */
+  readonly saves: Saves;
 }
 
 export const emptyText: TextState = {
@@ -73,11 +80,12 @@ export const emptyText: TextState = {
   removed: emptyVector,
   retried: [],
   creations: [],
+  saves: noSaves,
 };
 
 export function evolveText(
   state: TextState,
-  { change: { update, digest = 0, isCreation }, event, isLost }: StampedChange<TextChange>,
+  { change: { update, digest = 0, isCreation }, event, carried, isLost }: StampedChange<TextChange>,
 ): TextState {
   const content = state.content.updated(update);
   const ids = unionOfIds(state.ids, update.itemIds);
@@ -86,10 +94,11 @@ export function evolveText(
   const creations = isCreation
     ? withCreation(state.creations, event, digest)
     : creationsAfterWrite(state.creations, event);
-  const next = { ...state, content, ids, edits, creations };
+  const { saves, hidden } = savesAfter(state.saves, update, { event, carried });
+  const next = { ...state, content: withDeleted(content, hidden), ids, edits, creations, saves };
   if (state.retried.length === 0 || update.deleted.size === 0) return next;
   const { retried, deleted } = followDeletions(state.retried, update.deleted, event);
-  return { ...next, content: withDeleted(content, deleted), retried };
+  return { ...next, content: withDeleted(next.content, deleted), retried };
 }
 
 /**
@@ -100,7 +109,12 @@ export function linkText(state: TextState, attempts: readonly Attempt<TextChange
   const digest = attempts.find(({ isAdded }) => isAdded)?.event.mutation.digest;
   const equalAttempts = attempts.filter(({ event }) => event.mutation.digest === digest);
   if (equalAttempts.length < 2) return state;
-  const { retried, deleted } = linkInsertions(state.retried, state.content, equalAttempts);
+  const { retried, deleted } = linkInsertions(
+    state.retried,
+    state.content,
+    equalAttempts,
+    state.saves.recent,
+  );
   return withoutRemovedAttempts({ ...state, content: withDeleted(state.content, deleted), retried });
 }
 
@@ -109,21 +123,39 @@ function withoutRemovedAttempts(state: TextState): TextState {
   return { ...state, content: withDeleted(state.content, deleted), retried };
 }
 
-/** The `carried` of a removal: a yjs update that deletes all items, as base64. */
-export function deletionOfText({ ids }: TextState): Json | undefined {
+/**
+ * A yjs update that deletes all items, as base64. It also drops the stable saves, because a short word can be
+ * guessed from its hash. Only events after the switch to protocol version 3 leave saves.
+ */
+export function carriedByTextRemoval({ ids, saves }: TextState, cluster?: ClusterView): Json | undefined {
   const bytes = deletionOf(ids);
-  return bytes && encodeBase64(bytes);
+  if (!bytes) return undefined;
+  const stable = carriedStable(saves.recent, cluster);
+  return stable ? { deletion: encodeBase64(bytes), ...stable } : encodeBase64(bytes);
 }
 
 /** A removal is an edit that deletes what its region had. */
 export function removeFromText(state: TextState, { event, carried }: Stamp): TextState {
   const edits = new Map([...state.edits].filter(([actor, seq]) => !hasSeen(event, { actor, seq })));
-  const bytes = typeof carried === 'string' ? decodeBase64(carried) : undefined;
+  const { deletion, stable } = isObject(carried) ? carried : { deletion: carried, stable: undefined };
+  const bytes = typeof deletion === 'string' ? decodeBase64(deletion) : undefined;
   const update = bytes && readTextUpdate(bytes);
   const unseen = { ...state, edits, creations: unseenCreations(state.creations, event) };
   if (update?.items.length !== 0) return unseen;
   const left = withoutRemovedAttempts({ ...unseen, removed: union(state.removed, event.context) });
-  return evolveText(left, { change: { update }, event });
+  return evolveText(left, { change: { update }, event, carried: stable && { stable } });
+}
+
+/**
+ * The one conflict of a text.
+ *
+ * @param isAbsent two saves that only delete do not bring back an entity, and must not block its purge
+ */
+export function conflictsOfText(state: TextState, isAbsent = false): readonly FieldConflict[] {
+  const creations = creationsInConflict(state.creations);
+  const ofSaves = isAbsent ? undefined : conflictOfSaves(state.saves, state.removed);
+  if (ofSaves) return [{ ...ofSaves, kept: [...creations, ...ofSaves.kept] }];
+  return creations.length > 0 ? [{ path: [], kept: creations, lost: [] }] : [];
 }
 
 export function resetText({ content, ids }: TextState): TextState {
@@ -141,7 +173,15 @@ export function hasUnreadChange({ edits, ids }: TextState, unread: UnreadEvents)
   return unread.hasDelete && ids.size > 0;
 }
 
-export function encodeText({ content, ids, edits, removed, retried, creations }: TextState): JsonObject {
+export function encodeText({
+  content,
+  ids,
+  edits,
+  removed,
+  retried,
+  creations,
+  saves,
+}: TextState): JsonObject {
   const { items, pending, text } = content.stored;
   const { itemCount: count, isForked } = content;
   // Sorted keys make `canonicalText` faster.
@@ -153,6 +193,7 @@ export function encodeText({ content, ids, edits, removed, retried, creations }:
     ...(isForked && { isForked }),
     ...(removed.size > 0 && { removed: encodeVector(removed) }),
     ...(retried.length > 0 && { retried: retried.map(encodeInsertion) }),
+    ...(saves.recent.length + saves.clashes.length > 0 && { saves: encodeSaves(saves) }),
   };
 }
 
@@ -180,6 +221,7 @@ export function decodeText(json: Json): TextState {
     removed = {},
     retried = [],
     creations = [],
+    saves = [],
     isForked,
   } = storedObject(json);
   const { count, items, pending, text } = storedObject(content);
@@ -195,5 +237,6 @@ export function decodeText(json: Json): TextState {
     removed: decodeStoredVector(removed),
     retried: storedArray(retried).map(decodeInsertion),
     creations: storedArray(creations).map(decodeTextCreation),
+    saves: decodeSaves(saves),
   };
 }

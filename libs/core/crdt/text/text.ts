@@ -19,7 +19,9 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-import { changedPlaces, type ChangedPlaces, type Place } from './changed-places.js';
+import { changedPlaces, type ChangedPlaces, type ComparisonOptions, type Place } from './changed-places.js';
+import { hashOf, regionClientMin } from './hash-of.js';
+import { carriedByCreation, carriedBySave, carriedStable } from './saved-places.js';
 import { clientsMax, clientsMaxAtCreation, itemsMax, placesMaxAt, updateEntriesMax } from './text-bounds.js';
 import {
   checkSplice,
@@ -30,10 +32,10 @@ import {
   type Misfit,
   type TextContent,
 } from './text-content.js';
-import { conflictsOfTextCreations } from './text-creations.js';
 import {
+  carriedByTextRemoval,
+  conflictsOfText,
   decodeText,
-  deletionOfText,
   emptyText,
   encodeText,
   evolveText,
@@ -55,7 +57,8 @@ import { insertionOf, readTextUpdate, textRoot, type TextChange } from './text-u
  * a failover. Clients with a yjs document send `update` (version 1, base64). The event always carries the
  * update, so all regions apply the same items.
  *
- * A splice changes only the words that differ (`changed-places.ts`).
+ * A splice changes only the words that differ (`changed-places.ts`). Concurrent saves of a whole text can be
+ * in conflict (`text-saves.ts`).
  *
  * A field has one document for ever. So two regions that write the first characters at the same time keep
  * both, one after the other. Equal creations are the exception (`text-creations.ts`).
@@ -79,9 +82,13 @@ export function text(): MergePolicy<TextState, TextChange> {
     isInitial: ({ content, ids, edits }) =>
       ids.size + edits.size === 0 && content.stored.pending === undefined,
     decide(state, operation, stamp) {
-      if (operation.op === 'splice') return decideSplice(state, operation, stamp);
-      if (operation.op === 'update') return decideUpdate(state, operation);
-      return unknownOperation('text', operation, ['splice', 'update']);
+      if (operation.op !== 'splice' && operation.op !== 'update')
+        return unknownOperation('text', operation, ['splice', 'update']);
+      const decision =
+        operation.op === 'splice' ? decideSplice(state, operation, stamp) : decideUpdate(state, operation);
+      const stable = carriedStable(state.saves.recent, stamp.cluster);
+      if (decision.kind === 'rejected' || !stable) return decision;
+      return { ...decision, carried: { ...(decision.carried as JsonObject | undefined), ...stable } };
     },
     readChange(json) {
       if (last?.json === json) return last.change;
@@ -98,14 +105,15 @@ export function text(): MergePolicy<TextState, TextChange> {
     evolve: evolveText,
     link: linkText,
     remove: removeFromText,
-    carriedByRemoval: deletionOfText,
+    carriedByRemoval: (state, _actor, cluster) => carriedByTextRemoval(state, cluster),
     reset: resetText,
     showsWrite: ({ content }) => content.length > 0,
     fullness: ({ content, ids }) => Math.max(content.itemCount / itemsMax, ids.size / clientsMax),
     scopeOf: () => ({ path: [], removes: 'nothing' }),
     onlyRemoves: ({ update: { items, deleted } }) => items.length === 0 && deleted.size > 0,
     isNoop: ({ content }, { change }) => content.checksFor(change.update).isNoop === true,
-    conflictsAt: ({ creations }) => conflictsOfTextCreations(creations),
+    conflictsAt: (state, _path, isAbsent) => conflictsOfText(state, isAbsent),
+    hasSaves: true,
 
     value: ({ content }) => content.text,
     encode: encodeText,
@@ -114,33 +122,12 @@ export function text(): MergePolicy<TextState, TextChange> {
   };
 }
 
-/** The client ids of regions are above the random ids of yjs, which have 32 bits. */
-const regionClientMin = 2 ** 32;
-
 /**
  * The yjs client id for the splices of an actor. It depends only on the actor, so every process that owns the
  * shard continues the same clock.
  */
 export function regionClientOf(actor: Actor): number {
   return hashOf(actor);
-}
-
-/**
- * A 53-bit hash (cyrb53, public domain) within the client ids of regions. Two strings practically never share
- * one.
- */
-function hashOf(characters: string): number {
-  let high = 0xdeadbeef;
-  let low = 0x41c6ce57;
-  for (let at = 0; at < characters.length; at += 1) {
-    const unit = characters.charCodeAt(at);
-    high = Math.imul(high ^ unit, 0x9e3779b1);
-    low = Math.imul(low ^ unit, 0x5f356495);
-  }
-  high = Math.imul(high ^ (high >>> 16), 0x85ebca6b) ^ Math.imul(low ^ (low >>> 13), 0xc2b2ae35);
-  low = Math.imul(low ^ (low >>> 16), 0x85ebca6b) ^ Math.imul(high ^ (high >>> 13), 0xc2b2ae35);
-  const hash = 2 ** 32 * (low & 0x1fffff) + (high >>> 0);
-  return regionClientMin + (hash % (2 ** 53 - regionClientMin));
 }
 
 function isRegionClient(client: number): boolean {
@@ -167,9 +154,18 @@ function decideSplice(state: TextState, operation: Operation, stamp: DecisionSta
   if (fault === 'within') return invalidValue('/index', 'The splice starts or ends within a surrogate pair.');
   const isVersion2 = stamp.mayWrite?.(2) === true;
   const creation = isVersion2 && isCreation ? decideCreation(state, splice, stamp) : undefined;
-  if (creation) return creation;
-  const compared = isVersion2 ? compareSplice(content, splice, stamp) : undefined;
-  const result = placesToUpdate(content, regionClientOf(dot.actor), compared?.places ?? [splice]);
+  const version = stamp.mayWrite?.(3) ? 3 : 2;
+  // The writes of a strong type are never concurrent.
+  const statesPlaces = version === 3 && !stamp.isStrong;
+  if (creation) return statesPlaces ? { ...creation, carried: carriedByCreation } : creation;
+  // An import and an undo compute their splices themselves, and send the version as both conditions.
+  const isComputed =
+    stamp.wholeValue !== undefined || (version === 3 && hasObserved && matchesVersion === true);
+  const compared = isVersion2 ? compareSplice(content, splice, { isComputed, version }, stamp) : undefined;
+  const edits = compared?.places.filter(({ remove, insert }) => remove > 0 || insert !== '') ?? [];
+  const isSave = statesPlaces && isComputed && edits.length > 0;
+  const carried = isSave ? carriedBySave(content, state.saves.recent, edits, stamp) : undefined;
+  const result = placesToUpdate(content, regionClientOf(dot.actor), compared?.places ?? [splice], version);
   if (result === 'long') return invalidValue('/insert', `An update must not exceed ${updateBytesMax} bytes.`);
   if (typeof result === 'string') return tooLarge(splice.insert === '' ? '/delete' : '/insert', result);
   const { update, steps } = result;
@@ -177,6 +173,7 @@ function decideSplice(state: TextState, operation: Operation, stamp: DecisionSta
   return {
     kind: 'accepted',
     change: { update, digest: compared.digest },
+    ...(carried && { carried }),
     steps,
     optionalSteps: compared.steps,
   };
@@ -186,14 +183,19 @@ function decideSplice(state: TextState, operation: Operation, stamp: DecisionSta
 function compareSplice(
   content: TextContent,
   splice: Place,
-  { wholeValue, optionalStepsLeft = stepsMax }: DecisionStamp,
+  { isComputed, version }: Pick<ComparisonOptions, 'isComputed' | 'version'>,
+  { optionalStepsLeft = stepsMax }: DecisionStamp,
 ): ChangedPlaces & { readonly digest: number } {
-  const isComputed = wholeValue !== undefined;
   // A keystroke needs no comparison, and must not pay for reading the text.
   if (!isComputed && (splice.remove === 0 || splice.insert === ''))
     return { places: [splice], steps: 0, digest: hashOf(`${splice.remove} ${splice.insert}`) };
   const { text: before, itemCount } = content;
-  const options = { isComputed, placesMax: placesMaxAt(itemCount), stepsMax: optionalStepsLeft };
+  const options = {
+    isComputed,
+    version,
+    placesMax: placesMaxAt(itemCount, version),
+    stepsMax: optionalStepsLeft,
+  };
   const { places, steps } = changedPlaces(before, splice, options);
   const edits = places.flatMap(({ index, remove, insert }) => [before.slice(index, index + remove), insert]);
   return { places, steps, digest: hashOf(edits.join('\0')) };
@@ -209,7 +211,7 @@ function decideCreation(
   { content, ids, creations }: TextState,
   { index, insert }: Place,
   { dot, winningDeletes = 0 }: DecisionStamp,
-): Decision<TextChange> | undefined {
+): Exclude<Decision<TextChange>, Rejection> | undefined {
   if (insert === '' || index < content.length || ids.size >= clientsMaxAtCreation) return undefined;
   const origin = lastIdOf(content);
   const begun = origin && creations.find((one) => sameDot(one.dot, dot));

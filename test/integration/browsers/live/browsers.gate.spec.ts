@@ -227,6 +227,35 @@ describe('browsers in two regions', () => {
     for (const page of [ada, bob]) await expect.poll(() => page.evaluate('editorText()')).toBe(`${lines}!`);
   });
 
+  it('show one copy of two equal saves in an open editor, and continue from it', async () => {
+    const note = { type: 'note', id: 'dose' };
+    const save = (region: Region, value: string, basis: object) =>
+      regions.client(region).change(
+        note,
+        { operations: [{ field: 'body', op: 'set', value }], ...basis },
+        {
+          mutationId: newMutationId(region),
+          ...('observed' in basis ? {} : { ifNoneMatch: '*' }),
+        },
+      );
+    const { version: observed } = await save('us', 'Take 10 mg', {});
+    const { ada, bob } = await openBoth('note=dose');
+    const bothShow = async (text: string) => {
+      for (const page of [ada, bob]) await expect.poll(() => page.evaluate('editorText()')).toBe(text);
+    };
+    await bothShow('Take 10 mg');
+    await regions.cut('us');
+    for (const region of names) await save(region, 'Take 100 mg', { observed });
+    await bothShow('Take 100 mg');
+    await regions.heal();
+    await regions.client('us').awaitBarrier(await regions.client('eu').barrier(), 30_000);
+    await ada.evaluate('focusEnd()');
+    await ada.keyboard.type('!');
+    await bothShow('Take 100 mg!');
+    for (const client of regions.clients)
+      await expect.poll(async () => (await client.read(note)).value).toEqual({ body: 'Take 100 mg!' });
+  });
+
   it('show that an entity leaves one list and enters another', async () => {
     const { ada, bob } = await openBoth('list=todo&list=done');
     for (const [mover, to, from] of [
