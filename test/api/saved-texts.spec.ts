@@ -72,6 +72,26 @@ describe('a conflict between two saves of a text', { timeout: 60_000 }, () => {
     });
   });
 
+  it('brings back a retried save whose second attempt found its words in the read', async () => {
+    const [id, key] = [randomUUID(), randomUUID()];
+    await sessionIn('us').note.create(id, { body: 'a\n\n\nz' });
+    const [read] = await everywhere((session) => session.note.read(id));
+    servers.cut();
+    await sessionIn('eu').note.update(id, { body: 'a b\n\n\ny' }, { basedOn: read! });
+    for (const region of ['us', 'eu'] as const) {
+      const { note } = client(region, { connectMillis: 60_000 }).session({
+        request: { key, user: 'ann', content: ['PUT', id] },
+      });
+      await note.update(id, { body: 'a b\n\n\nz' }, { basedOn: await note.read(id) });
+    }
+    servers.heal();
+    await everywhere((session) => session.note.read(id));
+    const { note } = sessionIn('us');
+    const [conflict] = (await note.conflicts({ id })).conflicts;
+    await note.restore(conflict!, conflict!.sides[0]!, { basedOn: await note.read(id) });
+    expect(await note.read(id)).toMatchObject({ value: { body: 'a b\n\n\nz' }, conflicts: [] });
+  });
+
   it('is counted for users, and one of creations for a rule', async () => {
     const { id, notes } = await saveInBoth('五千元', '三万元', 'page');
     servers.cut();

@@ -88,9 +88,10 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
     const ofCommand = creating.length > 0 ? creating : all;
     const covers = (one: Edit, other: Edit): boolean =>
       marksOf(one) === marksOf(other) ||
-      idsOf(other, 'deleted').every((id) =>
-        [...idsOf(one, 'deleted'), ...idsOf(other, 'itemIds')].includes(id),
-      );
+      ((idsOf(one, 'deleted').length + idsOf(one, 'itemIds').length > 0 || !hasPlaces(other)) &&
+        idsOf(other, 'deleted').every((id) =>
+          [...idsOf(one, 'deleted'), ...idsOf(other, 'itemIds')].includes(id),
+        ));
     const hasPlaces = ({ event }: Edit): boolean => JSON.stringify(event.changes).includes('"places"');
     const hides = (other: Edit): boolean =>
       covers(other, splice) &&

@@ -78,6 +78,9 @@ export function resolveOperation(
   try {
     const operations = operationsFor(inner, context);
     if (operations === undefined) return { code: 'unknown_operation', path: `${path}/op`, detail: needsRead };
+    // A user accepts a merged text by saving it as it is.
+    if (operations.length === 0 && inner.definition.kind === 'text' && context.hasConflictAt?.(inner.keys))
+      return [atKeys(inner.keys, { op: 'splice', index: 0, delete: 0, insert: '' })];
     return operations.map((operation) => atKeys(inner.keys, operation));
   } catch (error) {
     if (!(error instanceof UnreachableValue)) throw error;
@@ -117,7 +120,7 @@ export function wholeValueOf(definition: PolicyDefinition, set: Operation, resol
 }
 
 const needsRead =
-  "Replacing its whole value needs the read that it is based on. In the client, pass the read as 'basedOn'. Elsewhere, send its version as If-Match (--if-match). Or change a part, as with 'add' or 'increment'.";
+  "Replacing its whole value needs the read that it is based on. In the client, pass the read as 'basedOn'. Elsewhere, send its version as If-Match (--if-match). Or change a part, as with 'add', 'increment' or 'splice'.";
 
 /**
  * The operation as a rule for browsers must see it: `enable` instead of `set` of a flag, and so on.

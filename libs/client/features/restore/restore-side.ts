@@ -161,13 +161,9 @@ export function savedTextOf({ field, path }: ConflictPlace, { value }: ConflictS
   return typeof text === 'string' ? text : undefined;
 }
 
-/** If that text already shows, `set` writes nothing. The empty splice then ends the conflict. */
+/** It ends the conflict also if that text already shows. */
 export function restoreText({ field, path }: Conflict, value: string): Restoration {
-  const operations: readonly Operation[] = [
-    { op: 'set', value },
-    { op: 'splice', index: 0, delete: 0, insert: '' },
-  ];
-  return { kind: 'update', operations: operations.map((one) => ({ field, ...atKeys(path, one) })), left: [] };
+  return { kind: 'update', operations: [{ field, ...atKeys(path, { op: 'set', value }) }], left: [] };
 }
 
 /**

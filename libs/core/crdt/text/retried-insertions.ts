@@ -130,6 +130,10 @@ export function linkInsertions(
  */
 function hides(later: Attempt<TextChange>, earlier: Attempt<TextChange>): boolean {
   if (digestsOf(later) === digestsOf(earlier)) return true;
+  const onlyEndsConflict = later.changes.every(
+    ({ update }) => update.items.length + update.deleted.size === 0,
+  );
+  if (onlyEndsConflict && earlier.event.changes?.some(hasPlaces)) return false;
   const idsOf = ({ changes }: Attempt<TextChange>, kind: 'deleted' | 'itemIds'): IdRanges =>
     changes.reduce((all, { update }) => unionOfIds(all, update[kind]), noIds);
   return coversIds(unionOfIds(idsOf(later, 'deleted'), idsOf(earlier, 'itemIds')), idsOf(earlier, 'deleted'));

@@ -6,6 +6,7 @@ import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { emptyReplica, receive, storedBytes } from '@atoll/test/properties/replica.js';
 import { expectDefinedTexts } from '@atoll/test/properties/text-convergence.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { attemptsOf } from '../attempts.js';
 import { openConflicts, sidesOf } from '../../conflicts/conflicts.js';
 import type { Event } from '../../events/event.js';
 import { addWinsMap, text } from '../policies.js';
@@ -114,7 +115,11 @@ describe.each(['update-wins', 'delete-wins'] as const)('saves under %s', (onDele
           expect(storedBytes(events.reduce(receive, emptyReplica(type)))).toBe(storedBytes(replica));
           const ofSaves = openConflicts(type, replica.state).filter(({ isOfSaves }) => isOfSaves);
           if (!replica.state.exists) expect(ofSaves).toEqual([]);
-          for (const conflict of ofSaves) expect(sidesOf(conflict).length).toBeGreaterThan(1);
+          // The attempts of one command are one side.
+          for (const conflict of ofSaves)
+            expect(
+              sidesOf(conflict).flatMap((dot) => attemptsOf(dot, replica.state.attempts)).length,
+            ).toBeGreaterThan(1);
           met.conflicts += ofSaves.length;
           if (JSON.stringify(events.map(({ changes }) => changes)).includes('"stable"')) met.forgotten += 1;
           if (storedBytes(replica).includes('"retried"')) met.retriedInsertions += 1;

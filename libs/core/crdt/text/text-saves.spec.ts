@@ -102,6 +102,11 @@ describe('concurrent saves of one line', () => {
     regions.heal().thenEverywhere('20 mg').thenConflicts();
   });
 
+  it('end their conflict if a user saves the merged text as it is', () => {
+    const regions = merge('a\nb', 'x\nb', 'a\ny');
+    save(regions, 'ap', 'x\ny').heal().thenEverywhere('x\ny').thenSameBytes().thenConflicts();
+  });
+
   it('are as in 0.2 before the switch', () => {
     const regions = save(scenario(text()), 'ap', '10 mg', { creates: true, protocol: 2 }).heal();
     for (const region of ['us', 'eu'] as const) save(regions, region, '100 mg', { protocol: 2 });
@@ -151,6 +156,26 @@ describe('a retried save', () => {
   it('has a conflict with a save within its words, which can be misplaced', () => {
     const regions = save(save(read('a'), 'us', 'a b c d', retried), 'us', 'a b x d');
     expect(hasConflict(save(regions, 'eu', 'a b c d', retried).heal().thenSameBytes())).toBe(true);
+  });
+
+  it.each(['y', 'z'])(
+    'does not lose words in silence if its second read has them, and ends with %s',
+    (end) => {
+      const regions = save(save(read('a\n\n\nz'), 'eu', `a b\n\n\n${end}`), 'us', 'a b\n\n\nz', retried);
+      const basedOn = regions.valueAt('eu')!;
+      regions.write(
+        'eu',
+        { op: 'set', value: 'a b\n\n\nz', basedOn },
+        { ...retried, protocol, observed: 'all' },
+      );
+      if (!hasConflict(regions.heal().thenSameBytes())) regions.thenEverywhere('a b\n\n\nz');
+    },
+  );
+
+  it('keeps its words if its second attempt only ends a conflict', () => {
+    const regions = save(save(read('1\n\n\na'), 'ap', '2\n\n\na'), 'eu', '3\n\n\na').send('eu', 'us');
+    save(save(regions, 'eu', '3\n\n\na b'), 'us', '3\n\n\na b', retried).send('ap', 'eu');
+    save(regions, 'eu', '3\n\n\na b', retried).heal().thenSameBytes().thenEverywhere('3\n\n\na b');
   });
 
   it('does not hide a later save that inserts its words again', () => {

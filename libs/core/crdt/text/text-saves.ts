@@ -175,17 +175,25 @@ function replacedIds({ run: { client, clocks }, places }: Save, later: Save): Id
 
 function clashOf(...saves: [Save, Save]): readonly Clash[] {
   const [a, b] = saves.sort((one, other) => compareDots(one.dot, other.dot));
-  // `retried-insertions.ts` merges the attempts of a command, and their later deletions.
-  if ((a.command === b.command && a.command !== 0) || follows(a, b) || follows(b, a)) return [];
+  if (follows(a, b) || follows(b, a)) return [];
+  const earlier = Number(compareEvents(b, a) < 0);
+  // `retried-insertions.ts` merges the attempts of a command, and their later deletions. It can hide words
+  // that the later attempt has already found in its read, although the earlier one has hidden those.
+  if (a.command === b.command && a.command !== 0)
+    return (earlier === 0 ? hasWordsOf(b, a) : hasWordsOf(a, b)) ? [] : [[a.dot, b.dot, -1, false]];
   const digests = new Map(a.places.map(([key, digest]) => [key, digest]));
   const shared = b.places.filter(([key]) => digests.has(key));
-  const earlier = Number(compareEvents(b, a) < 0);
   if (shared.some(([key, digest]) => digests.get(key) !== digest)) return [[a.dot, b.dot, earlier, false]];
   const equal = new Set(shared.map(([key]) => key));
   const [ofA, ofB] = [reliedIds(a, equal), reliedIds(b, equal)];
   const meets = overlapsIds(ofA, unionOfIds(ofB, b.hidden)) || overlapsIds(ofB, a.hidden);
   if (meets || a.places.length === 0 || b.places.length === 0) return [[a.dot, b.dot, -1, false]];
   return shared.some(([, , length]) => length > 0) ? [[a.dot, b.dot, earlier, true]] : [];
+}
+
+function hasWordsOf({ places }: Save, other: Save): boolean {
+  const digests = new Set(places.map(([, digest]) => digest));
+  return other.places.every(([, digest, length]) => length === 0 || digests.has(digest));
 }
 
 /** @param equal the keys of the places to leave out */

@@ -145,7 +145,7 @@ function decideSplice(state: TextState, operation: Operation, stamp: DecisionSta
   }
   if (unreadEvents && hasUnreadChange(unreadEvents.fieldState as TextState, unreadEvents)) {
     const detail =
-      'The text has changed since the observed version. Read it again, and compute the splice from that.';
+      'The text has changed since the observed version. Read it again, and make the change in the new text.';
     return { kind: 'rejected', code: 'precondition_failed', detail, path: '/index' };
   }
   const { content } = state;
