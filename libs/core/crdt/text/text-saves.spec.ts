@@ -172,6 +172,19 @@ describe('a retried save', () => {
     },
   );
 
+  it('does not lose words in silence if it inserts them twice, and its second read has them once', () => {
+    const regions = save(save(read('a\n\n\nz'), 'eu', 'a b\n\n\nz'), 'us', 'a b\n\n\nz b', retried);
+    save(regions, 'eu', 'a b\n\n\nz b', retried).heal().thenSameBytes();
+    if (!hasConflict(regions)) regions.thenEverywhere('a b\n\n\nz b');
+  });
+
+  it('has no conflict if it is so long that it needs several splices', () => {
+    const regions = read('a');
+    const long = Array.from({ length: 40_000 }, (_, at) => `w${at}`).join(' ');
+    for (const region of ['us', 'eu'] as const) save(regions, region, long, retried);
+    regions.heal().thenEverywhere(long).thenSameBytes().thenConflicts();
+  });
+
   it('keeps its words if its second attempt only ends a conflict', () => {
     const regions = save(save(read('1\n\n\na'), 'ap', '2\n\n\na'), 'eu', '3\n\n\na').send('eu', 'us');
     save(save(regions, 'eu', '3\n\n\na b'), 'us', '3\n\n\na b', retried).send('ap', 'eu');

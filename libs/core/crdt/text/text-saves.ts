@@ -1,4 +1,4 @@
-import { compareDots, type Dot } from '../../clocks/dot.js';
+import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import type { HybridTimestamp } from '../../clocks/hybrid-timestamp.js';
 import { decodeVector, emptyVector, includes, type VersionVector } from '../../clocks/version-vector.js';
 import { chunksOf, getOrPut } from '../../encoding/collections.js';
@@ -121,7 +121,11 @@ export function savesAfter(
     if (compareEvents(other, save) < 0) save = hide(save, other);
     else known[at] = hide(other, save);
   }
-  for (const other of known) if (!hasSeen(event, other.dot)) clashes.push(...clashOf(other, save));
+  const piece = pieceOf(save, [...known, save]);
+  for (const other of known) {
+    const isComparable = !areAttempts(other, save) || (piece >= 0 && pieceOf(other, known) === piece);
+    if (isComparable && !hasSeen(event, other.dot)) clashes.push(...clashOf(other, save));
+  }
   const isReplaced = ({ dot, places }: Save): boolean =>
     places.length + added.places.length === 0 && dot.actor === event.dot.actor;
   const recent = [...known.filter((one) => !isReplaced(one)), save].sort((a, b) => compareDots(a.dot, b.dot));
@@ -177,9 +181,9 @@ function clashOf(...saves: [Save, Save]): readonly Clash[] {
   const [a, b] = saves.sort((one, other) => compareDots(one.dot, other.dot));
   if (follows(a, b) || follows(b, a)) return [];
   const earlier = Number(compareEvents(b, a) < 0);
-  // `retried-insertions.ts` merges the attempts of a command, and their later deletions. It can hide words
-  // that the later attempt has already found in its read, although the earlier one has hidden those.
-  if (a.command === b.command && a.command !== 0)
+  // `retried-insertions.ts` merges the attempts of a command, and their later deletions. It hides words
+  // that the later attempt has found in its read, although the earlier one can have hidden those.
+  if (areAttempts(a, b))
     return (earlier === 0 ? hasWordsOf(b, a) : hasWordsOf(a, b)) ? [] : [[a.dot, b.dot, -1, false]];
   const digests = new Map(a.places.map(([key, digest]) => [key, digest]));
   const shared = b.places.filter(([key]) => digests.has(key));
@@ -191,9 +195,21 @@ function clashOf(...saves: [Save, Save]): readonly Clash[] {
   return shared.some(([, , length]) => length > 0) ? [[a.dot, b.dot, earlier, true]] : [];
 }
 
-function hasWordsOf({ places }: Save, other: Save): boolean {
-  const digests = new Set(places.map(([, digest]) => digest));
-  return other.places.every(([, digest, length]) => length === 0 || digests.has(digest));
+function areAttempts(a: Save, b: Save): boolean {
+  return a.command === b.command && a.command !== 0;
+}
+
+/** Equal attempts have different keys if their regions show different attempts of an earlier save. */
+function hasWordsOf(later: Save, earlier: Save): boolean {
+  const wordsOf = ({ places }: Save): string => String(places.map(([, digest]) => digest));
+  if (wordsOf(later) === wordsOf(earlier)) return true;
+  const digests = new Map(later.places.map(([key, digest]) => [key, digest]));
+  return earlier.places.every(([key, digest, length]) => length === 0 || digests.get(key) === digest);
+}
+
+/** The index of a save among those of its event, as a long text has; -1 if it has no places. */
+function pieceOf(save: Save, all: readonly Save[]): number {
+  return all.filter(({ dot, places }) => places.length > 0 && sameDot(dot, save.dot)).indexOf(save);
 }
 
 /** @param equal the keys of the places to leave out */
