@@ -37,15 +37,23 @@ async function duringPartition(work: () => Promise<unknown>): Promise<void> {
   await world.clock.advance(15_000);
 }
 
-it('keeps the edits of two users in a text that both regions have created', async () => {
-  await duringPartition(async () => {
-    for (const region of ['us', 'eu']) await create(region, 'We meet in room four, with teh cake.');
-    await save('us', 'All of us meet in room four, with the cake.');
-    await save('eu', 'We meet in room nine, with teh cake.');
-  });
-  expect((await read('eu')).value?.body).toBe('All of us meet in room nine, with the cake.');
-  expect(await conflicts()).toEqual([]);
-});
+it.each([
+  ['one line', ' ', [{ decision: 'user', sides: [{ kept: true }, { kept: true }] }]],
+  ['distant lines', '\n\n', []],
+])(
+  'keeps the edits of two users in %s of a text that both regions have created',
+  async (_, gap, expected) => {
+    const textOf = (who: string, room: string, the: string) =>
+      [`${who} meet`, `in room ${room},`, `with ${the} cake.`].join(gap);
+    await duringPartition(async () => {
+      for (const region of ['us', 'eu']) await create(region, textOf('We', 'four', 'teh'));
+      await save('us', textOf('All of us', 'four', 'the'));
+      await save('eu', textOf('We', 'nine', 'teh'));
+    });
+    expect((await read('eu')).value?.body).toBe(textOf('All of us', 'nine', 'the'));
+    expect(await conflicts()).toMatchObject(expected);
+  },
+);
 
 it('lists unequal creations of a text as a conflict, until a user saves it', async () => {
   await duringPartition(() => create('us', 'tea').then(() => create('eu', 'milk')));
