@@ -75,7 +75,7 @@ export class MixedRetries {
     for (const route of this.routes) {
       const key = randomUUID();
       let version = '';
-      await this.attempt(route, `${key} created`, async ({ item }) => {
+      await this.attempt(route, `${key}:created`, async ({ item }) => {
         ({ version } = await item.create(key, { body: 'We meet on Monday 🇩🇪, and Ada brings teh cake.' }));
       });
       await awaitConvergence(admins, 60_000);
