@@ -19,6 +19,7 @@ export type { Changed, EntityApi, Restored } from './face/entities.js';
 export type { ListSnapshot, LiveList } from './features/query/followed-query.js';
 export { serverTime } from './base/operations-of.js';
 export type { QueryPage, ValueCount } from './features/query/queries.js';
+export type { Total } from './features/query/totals.js';
 export type {
   Conflict,
   ConflictPage,

@@ -17,6 +17,8 @@ export type {
   IndexName,
   IndexRange,
   IndexWhere,
+  SummedFields,
+  TotalsIndexName,
 } from './indexes.js';
 export * from './policies.js';
 export { SchemaError, type SchemaErrorCode } from './schema-error.js';

@@ -2,6 +2,7 @@ import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { hasDurations, timesOf } from '@atoll/core/crdt/times-of.js';
 import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf, ValueOf } from './field.js';
@@ -10,7 +11,11 @@ import type { Fields, KeysOf, ValueOf } from './field.js';
  * Finds the entities with given values in the fields `by`, in the order of the field `orderBy` and then of
  * their ids.
  */
-export interface IndexSchema<By extends string = string, OrderBy extends string = string> {
+export interface IndexSchema<
+  By extends string = string,
+  OrderBy extends string = string,
+  Summed extends string = string,
+> {
   /**
    * Up to 4 registers, statuses, flags or counters, of which one may be a `multiValue`. Or one set, which
    * with `orderBy` takes at most 100 elements. Default: none, so the index has all entities.
@@ -18,9 +23,18 @@ export interface IndexSchema<By extends string = string, OrderBy extends string 
   readonly by?: readonly By[];
   /** A register other than `multiValue`, a counter or a bounded counter. */
   readonly orderBy?: OrderBy;
+  /**
+   * Keeps a count for each key of `by`, and the sums of up to 8 fields: counters, or registers of numbers
+   * other than `multiValue`. `[]` only counts. `by` can then have no set and no `multiValue`.
+   */
+  readonly totals?: readonly Summed[];
 }
 
 type Use = 'by' | 'orderBy';
+
+type NumericFields<F extends Fields> = {
+  [K in keyof F & string]: KeysOf<F[K]> extends Record<'orderBy', number | null> ? K : never;
+}[keyof F & string];
 
 type FieldsFor<F extends Fields, U extends Use> = {
   [K in keyof F & string]: KeysOf<F[K]> extends Record<U, unknown> ? K : never;
@@ -36,7 +50,14 @@ type FieldsOrHint<F extends Fields, U extends Use> = [FieldsFor<F, U>] extends [
 
 /** The indexes that a type with these fields can declare, by name. */
 export type IndexesFor<F extends Fields> = Readonly<
-  Record<string, IndexSchema<FieldsOrHint<F, 'by'>, FieldsOrHint<F, 'orderBy'>>>
+  Record<
+    string,
+    IndexSchema<
+      FieldsOrHint<F, 'by'>,
+      FieldsOrHint<F, 'orderBy'>,
+      [NumericFields<F>] extends [never] ? 'no field has only numbers' : NumericFields<F>
+    >
+  >
 >;
 
 export type Indexes = Readonly<Record<string, IndexSchema>>;
@@ -51,6 +72,15 @@ type IndexOf<E, Name> = E extends { readonly indexes: infer I } ? I[Name & keyof
 
 /** The names of the indexes of an entity type. */
 export type IndexName<E> = E extends { readonly indexes: infer I } ? keyof I & string : never;
+
+/** The names of the indexes that have `totals`. */
+export type TotalsIndexName<E> = {
+  [Name in IndexName<E>]: IndexOf<E, Name> extends { readonly totals: readonly string[] } ? Name : never;
+}[IndexName<E>];
+
+/** The fields in `totals` of an index. */
+export type SummedFields<E, Name> =
+  IndexOf<E, Name> extends { readonly totals: readonly (infer Field extends string)[] } ? Field : never;
 
 /** The fields in `by` of an index; `never` if it has none. */
 export type IndexFields<E, Name> =
@@ -124,10 +154,12 @@ export type EntityReferences<E> = E extends { readonly fields: infer F }
 /** Each index adds to every commit of its type. */
 const indexesMax = 8;
 const byFieldsMax = 4;
+const summedFieldsMax = 8;
 
-const usable: Readonly<Record<Use, string>> = {
+const usable: Readonly<Record<Use | 'totals', string>> = {
   by: 'a register, a status, a flag, a set, or a counter without bounds',
   orderBy: 'a counter, or a register other than multiValue',
+  totals: 'a counter, or a register of numbers such as lastWriterWins(z.number())',
 };
 
 /**
@@ -154,11 +186,15 @@ export function defineIndexes(
 }
 
 function defineIndex(fields: Fields, index: IndexSchema, path: string): Omit<IndexDefinition, 'type'> {
-  const { by: names = [], orderBy: orderName, ...others } = { ...index };
+  const { by: names = [], orderBy: orderName, totals: summed, ...others } = { ...index };
   const [unknown] = Object.keys(others);
-  if (unknown !== undefined || !Array.isArray(names) || (names.length === 0 && orderName === undefined))
+  if (
+    unknown !== undefined ||
+    !Array.isArray(names) ||
+    (names.length === 0 && orderName === undefined && !summed)
+  )
     throw invalid(
-      "an index must be { by: ['field', …], orderBy: 'field' }, with at least one of the two",
+      "an index must be { by: ['field', …], orderBy: 'field', totals: ['field', …] }, with at least one of the three",
       path,
     );
   if (names.length > byFieldsMax || new Set(names).size < names.length)
@@ -171,16 +207,34 @@ function defineIndex(fields: Fields, index: IndexSchema, path: string): Omit<Ind
     throw invalid(`the set '${set.name}' must be indexed alone: remove the other fields from by`, path);
   if (by.filter(({ shape }) => shape === 'siblings').length > 1)
     throw invalid('by can have only one multiValue field', path);
-  return { by, orderBy };
+  if (summed === undefined) return { by, orderBy };
+  const several = by.find(({ shape }) => shape !== 'value');
+  if (several)
+    throw invalid(
+      `'${several.name}' has several values, so it cannot be in by of an index with totals`,
+      path,
+    );
+  return { by, orderBy, totals: summedFields(fields, summed, path) };
 }
 
-function indexedField(fields: Fields, name: string, use: Use, path: string): IndexedField {
+function summedFields(fields: Fields, names: readonly string[], path: string): readonly IndexedField[] {
+  if (!Array.isArray(names) || names.length > summedFieldsMax || new Set(names).size < names.length)
+    throw invalid(`totals takes a list of at most ${summedFieldsMax} different fields; [] only counts`, path);
+  return names.map((name: string) => {
+    const field = indexedField(fields, name, 'totals', path);
+    const type = scalarTypeOf(definitionOf(fields[name]?.policy.description).valueSchema)?.type;
+    if (type === 'number' || type === 'integer') return field;
+    throw invalid(`'${name}' can have values that are no numbers; totals needs ${usable.totals}`, path);
+  });
+}
+
+function indexedField(fields: Fields, name: string, use: keyof typeof usable, path: string): IndexedField {
   const field = Object.hasOwn(fields, name) ? fields[name] : undefined;
   if (!field)
     throw invalid(`${use} names '${name}', but the fields are ${Object.keys(fields).join(', ')}`, path);
   const { policy, fallback } = field;
   const { index, initial } = definitionOf(policy.description);
-  const shape = index[use];
+  const shape = index[use === 'totals' ? 'orderBy' : use];
   if (policy.mergeSiblings)
     throw invalid(`'${name}' has \`merge\`, whose result is not stored; index another field`, path);
   if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);

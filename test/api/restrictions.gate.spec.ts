@@ -39,7 +39,7 @@ const fields: Results = { ...optional, '[]': 'applied' };
 
 const order = entity({
   fields: { owner: lastWriterWins(z.string()), tags: addWinsSet(z.string()) },
-  indexes: { all: { orderBy: 'owner' }, byOwner: { by: ['owner'] } },
+  indexes: { all: { orderBy: 'owner' }, byOwner: { by: ['owner'], totals: [] } },
 });
 const schema = defineAtoll({ entities: { ...signUp.entities, order, draft: order } });
 const future = '2200-01-01T00:00:00Z';
@@ -71,7 +71,7 @@ afterAll(async () => {
 
 /** Only the ids and values of a result. */
 function shown(result: unknown): string | undefined {
-  return JSON.stringify(result, ['entities', 'entries', 'id', 'value', 'owner', 'tags']);
+  return JSON.stringify(result, ['entities', 'entries', 'id', 'value', 'owner', 'tags', 'count']);
 }
 
 /** `a.b` is `{ a: { b: value } }`. */
@@ -166,6 +166,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     listAll: { ...read, pageSize: optional },
     query: { ...read, ...page, ...selection, ...filter, offset: optional, count: restrictsNothing },
     queryAll: { ...read, ...selection, ...filter, pageSize: optional },
+    totals: { ...level, where: rejected, 'where.owner': emptyKey, in: optional },
     followQuery: { ...selection, limit: { ...optional, null: 'default' } },
     follow: { after: optional },
     history: page,
@@ -190,6 +191,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     listAll: (options) => firstOf(orders().listAll(options)),
     query: (options) => orders().query('all', options),
     queryAll: (options) => firstOf(orders().queryAll('all', options)),
+    totals: (options) => orders().totals('byOwner', { where: { owner: 'ada' }, ...options }),
     followQuery: (options) => firstOf(orders().followQuery('all', options)),
     follow: (options) => orders().follow('ada', options).return?.(),
     history: (options) => orders().history('ada', options),
@@ -345,7 +347,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
       (query) => ({ query: { ...type, ...query } }),
     ],
     QueryEntities: [
-      { ...page, ...selection, ...filter, ...none('count', 'withPositions') },
+      { ...page, ...selection, ...filter, ...none('count', 'totals', 'withPositions') },
       (body) => ({ path: type, body: { index: 'all', ...body } }),
     ],
     ChangeEntity: [change, (body) => ({ path: draft, body: { ...set('owner'), ...body } })],

@@ -58,6 +58,9 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-3/migrations.json': 'eadbab7b0d040ad57000fa402b3074816c62560c1795ec1b41196e2e133da6d5',
   'protocol-3b/http-api.json.gz': '892b2f4f0f0115008809425df798d2b24f37228a05119cb4f35837664f3c397c',
   'protocol-3b/saved-texts.json': '4e28ededa90d9a3c7bbf9be950ec2c1cb1a405fc8f7d1f7a70f7c34846579c58',
+  'protocol-3c/api.json.gz': '9c6a5c182e9ec714d26bf19a757d05e8f72e543922ce0f88adfa839b51f5998e',
+  'protocol-3c/http-api.json.gz': '270b33f33442dbd76486750cb528655153a9dea3dd470b1677dcfa0cb861b948',
+  'protocol-3c/migrations.json': '62ee80b9fec396f3fe34b1da54162b8ff9fd7c9f87f56077d08d2a2da34f3f68',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

@@ -43,7 +43,7 @@ export default defineAtoll({
   entities: {
     item: entity({
       fields,
-      indexes: { byTag: { by: ['tags'], orderBy: 'best' } },
+      indexes: { byTag: { by: ['tags'], orderBy: 'best' }, all: { totals: ['likes'] } },
       events: { Placed: z.object({ total: z.int() }) },
       publish: { fields: Object.keys(fields) as (keyof typeof fields)[] },
     }),
@@ -60,6 +60,7 @@ export default defineAtoll({
     account: entity({
       ...strong,
       fields: { likes: counter(), email: lastWriterWins(z.string()) },
+      indexes: { all: { totals: ['likes'] } },
       unique: { fields: ['email'], claims: 'claim' },
     }),
     claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),

@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { isDeepStrictEqual, parseArgs } from 'node:util';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { loadSchema } from '@atoll/cli/dev/schema.js';
 import { withProgress } from '@atoll/cli/terminal/progress.js';
@@ -27,6 +27,7 @@ import { startRegions, type ServerRegions } from '@atoll/devstack/regions/start-
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { rehearse, type DrillReport, type Operation } from '@atoll/testing';
 import { until } from '../integration/until.js';
+import { repositoryRoot } from '../paths.js';
 import { buildCommit, releasedCommit } from './earlier-build.js';
 import { like, writeEachField } from './example-data.js';
 import { regions } from './keys.js';
@@ -87,8 +88,24 @@ async function findWrongSums(
       for (const id of ids) likes += Number((await admin.read({ type, id })).value?.likes ?? 0);
     if (likes !== writes)
       failures.push(`${admin.region} has ${likes} likes after ${writes} acknowledged writes`);
+    for (const type of ['item', 'account']) failures.push(...(await findWrongTotal(admin, type)));
   }
   return failures;
+}
+
+const totalQuery = { index: 'all', totals: true, limit: 1_000 };
+
+async function expectNoTotals(admin: RegionClient): Promise<void> {
+  await assert.rejects(admin.query('item', totalQuery, { maxWaitMillis: 100 }), /upgrade is finished/);
+}
+
+/** Only the schema of the new build has this index. */
+async function findWrongTotal(admin: RegionClient, type: string): Promise<readonly string[]> {
+  const { entities, totals } = await admin.query(type, totalQuery);
+  const likes = entities.reduce((sum, { value }) => sum + Number(value?.likes), 0);
+  return likes > 0 && isDeepStrictEqual(totals, [{ count: entities.length, sums: { likes } }])
+    ? []
+    : [`${admin.region} has the totals ${JSON.stringify(totals)} for ${likes} likes of ${type}`];
 }
 
 /** A creation of units needs the agreement of all regions, whatever their versions. */
@@ -119,6 +136,7 @@ async function upgradeFrom(
   const earlier = buildCommit(ref, join(directory, 'earlier'));
   const first = since === undefined ? earlier : buildCommit(since, join(directory, 'first'));
   const { module, types } = await loadSchema(first.schema);
+  const present = await loadSchema(join(repositoryRoot, 'test/compatibility/schema.ts'));
   const exits: string[] = [];
   const running = await startRegions({
     regions,
@@ -138,7 +156,7 @@ async function upgradeFrom(
     );
   const admins = Object.entries(urlsAt('http')).map(([region, url]) => createRegionClient({ region, url }));
   const replace = (name: string, program: string) => async (): Promise<void> => {
-    await running.replace(name, program);
+    await running.replace(name, program, program === regionProgram ? present.module : module);
     await untilHealthy(admins);
   };
   const finish = () => finishUpgrade(admins[0]!, { dryRun: false });
@@ -163,6 +181,7 @@ async function upgradeFrom(
       'the requests are retried after the rollback': () => retries.retry(),
       ...Object.fromEntries(others.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)])),
       'a retry with a random id fails before the switch': () => retries.checkSubstitute('us'),
+      'the new totals wait for the switch': () => expectNoTotals(admins[0]!),
       async [`the switch is rejected because of ${last}`]() {
         assert.deepEqual(await unfinished(), ['upgrade']);
         await assert.rejects(finish, new RegExp(`an earlier version of Atoll still runs in ${lastRegion}`));
@@ -177,7 +196,10 @@ async function upgradeFrom(
         running.signal(last, 'SIGCONT');
         await until(() => exits.length > 0, { millisMax: patienceMillis });
         assert.match(exits.shift()!, new RegExp(last));
-        await assert.rejects(running.replace(last, earlier.program), /needs at least protocol version 3/);
+        await assert.rejects(
+          running.replace(last, earlier.program, module),
+          /needs at least protocol version 3/,
+        );
       },
       [`${last} is upgraded`]: replace(last, regionProgram),
       'the requests are retried after the switch': () => retries.retry(),

@@ -55,7 +55,7 @@ const schema: Reference = {
     Atoll BoundedOperation Entities EntityFilter EntityReferences EntitySchema FieldSchema FieldWrites
     Fields Increment IndexFields IndexName IndexRange IndexWhere MapWrites NewValue OperationOf
     RegisterWrites SchemaErrorCode ServerTime SetOperation SetTime SetUpdate SetValue SortedKeys
-    StandardSchema ValueOf
+    StandardSchema SummedFields TotalsIndexName ValueOf
   `),
   omitted: wordsOf('DeleteRule InputOf Json OutputOf PartitionRule'),
 };
@@ -110,6 +110,7 @@ const client: Reference = {
         'libs/client/base/selection.ts': ['Select', 'Selection', 'AnyOf'],
         'libs/client/features/query/include.ts': ['Include', 'Included'],
         'libs/client/features/query/queries.ts': ['QueryOptions', 'QueryPage'],
+        'libs/client/features/query/totals.ts': ['Total'],
         'libs/client/features/query/followed-query.ts': ['LiveList'],
         'libs/client/face/entities.ts': ['PageSize', 'FollowOptions', 'Changed'],
       },
@@ -175,7 +176,7 @@ const client: Reference = {
     // The page of the schema has these.
     ...namesOn(schema),
     ...schema.leftOut,
-    ...wordsOf('AnyChange Edit EntityRef Metadata NoFieldWithReferences'),
+    ...wordsOf('AnyChange Edit EntityRef Metadata NoFieldWithReferences OneKey'),
   ],
 };
 

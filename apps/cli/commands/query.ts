@@ -20,6 +20,7 @@ interface QueryFlags extends EndpointFlags, Partial<Record<(typeof sides)[number
   readonly limit: number;
   readonly after?: string;
   readonly count?: boolean;
+  readonly totals?: boolean;
   readonly session?: string;
   readonly consistency?: string;
   readonly maxWait?: number;
@@ -46,6 +47,7 @@ export function addQueryCommand(cli: Command, invocation: Invocation): void {
     .option('--limit <count>', 'maximum number of entities, up to 1000', readCount, 20)
     .option('--after <place>', 'the next page: the position that the last page printed, in any region')
     .option('--count', `also count the entities of all pages, up to ${countedEntitiesMax}`)
+    .option('--totals', 'instead of entities: the count and the sums that the index keeps')
     .option(...sessionOption)
     .option('--consistency <level>', 'eventual, session, causal, bounded;max=<n>ms, or quorum')
     .option(...maxWaitOption)
@@ -55,7 +57,7 @@ export function addQueryCommand(cli: Command, invocation: Invocation): void {
         const query = await readQuery(index, flags, await describeType(region, type));
         const { session, consistency, maxWait: maxWaitMillis } = flags;
         const page = await region.query(type, query, { session, consistency, maxWaitMillis });
-        output.answer(page, () => showPage(page, output));
+        output.answer(page, () => (page.totals ? showTotals(page.totals, output) : showPage(page, output)));
         return exitCodes.ok;
       }),
     );
@@ -89,7 +91,7 @@ async function readQuery(
   const orderBy = type?.indexes[index]?.orderBy ?? '';
   const range: Record<string, Json> = {};
   for (const side of sides) if (flags[side] !== undefined) range[side] = await valueOf(orderBy, flags[side]);
-  const { desc, limit, after, count, select } = flags;
+  const { desc, limit, after, count, totals, select } = flags;
   return {
     index,
     where: Object.fromEntries(where),
@@ -97,10 +99,26 @@ async function readQuery(
     select,
     range,
     order: desc ? 'desc' : 'asc',
-    limit,
+    limit: totals ? 0 : limit,
     after,
     count,
+    totals,
   };
+}
+
+function showTotals(totals: NonNullable<QueryPage['totals']>, output: Output): void {
+  const [{ value: firstValue, sums: firstSums = {} } = {}] = totals;
+  const hasValues = firstValue !== undefined;
+  output.table({
+    columns: [
+      ...(hasValues ? ['value'] : []),
+      'count',
+      ...Object.keys(firstSums).map((field) => `sum of ${field}`),
+    ],
+    rows: totals.map(({ value, count, sums }) =>
+      [...(hasValues ? [value] : []), count, ...Object.values(sums)].map((cell) => JSON.stringify(cell)),
+    ),
+  });
 }
 
 function showPage({ entities, next, count, counts = [], region }: QueryPage, output: Output): void {

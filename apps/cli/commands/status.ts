@@ -184,9 +184,10 @@ function notesOf(answer: RegionStatus): readonly string[] {
           `${region} has at least ${outbox.records} records in its outbox; the oldest has waited ${Math.round(outbox.ageMillis / 1_000)} s for Kafka`,
         ]
       : []),
-    ...building.map(
-      ({ type, name, done, total }) =>
-        `${region} is building the index ${name} of ${type}: ${done} of ${total} entities`,
+    ...building.map(({ type, name, done, total, waitsForSwitch }) =>
+      waitsForSwitch
+        ? `${region} builds the index ${name} of ${type} when the upgrade is finished, because it has totals`
+        : `${region} is building the index ${name} of ${type}: ${done} of ${total} entities`,
     ),
   ];
 }

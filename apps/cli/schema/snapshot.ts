@@ -89,8 +89,12 @@ function typeSnapshot(type: EntityType): TypeSnapshot {
   };
 }
 
-function indexSnapshot({ by, orderBy }: IndexDefinition): JsonObject {
-  return { by: by.map(({ name }) => name), ...(orderBy && { orderBy: orderBy.name }) };
+function indexSnapshot({ by, orderBy, totals }: IndexDefinition): JsonObject {
+  return {
+    by: by.map(({ name }) => name),
+    ...(orderBy && { orderBy: orderBy.name }),
+    ...(totals && { totals: totals.map(({ name }) => name) }),
+  };
 }
 
 /** The parts of a policy's description that the snapshot shows. */

@@ -120,10 +120,14 @@ function Type({ type: { name, consistency, published, fields, indexes }, count }
       </table>
       <ul class="note">
         {Object.keys(indexes).length === 0 && <li>No indexes</li>}
-        {Object.entries(indexes).map(([index, { by, orderBy }]) => (
+        {Object.entries(indexes).map(([index, { by, orderBy, totals }]) => (
           <li key={index}>
             Index <code>{index}</code>{' '}
-            {[by.length > 0 && `by ${formatList(by)}`, orderBy !== null && `ordered by ${orderBy}`]
+            {[
+              by.length > 0 && `by ${formatList(by)}`,
+              orderBy !== null && `ordered by ${orderBy}`,
+              totals && `with the totals ${formatList(['count', ...totals])}`,
+            ]
               .filter(Boolean)
               .join(', ')}
           </li>

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { databaseSchema } from './database-schema.js';
 import { purgeSchema } from './purge-schema.js';
+import { totalsSchema } from './totals-schema.js';
 
 /**
  * One step of the database schema. After a release a step never changes; a later step changes what it
@@ -45,6 +46,7 @@ export const migrations: readonly Migration[] = [
   { number: 3, name: 'purge', sql: purgeSchema },
   // The row of this step raises the protocol version of a database to at least 2, see `migrate`.
   { number: 4, name: 'protocol 3', sql: '' },
+  { number: 5, name: 'totals', sql: totalsSchema },
 ];
 
 /**

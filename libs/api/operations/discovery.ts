@@ -72,7 +72,17 @@ const entityTypes = z
           }),
         ),
         indexes: z
-          .record(z.string(), z.strictObject({ by: z.array(z.string()), orderBy: z.string().nullable() }))
+          .record(
+            z.string(),
+            z.strictObject({
+              by: z.array(z.string()),
+              orderBy: z.string().nullable(),
+              totals: z
+                .array(z.string())
+                .optional()
+                .meta({ description: 'Only if the index keeps totals: the summed fields' }),
+            }),
+          )
           .meta({ description: 'By name: the indexes that the release of this process declares' }),
       }),
     ),

@@ -145,12 +145,16 @@ const queryRequest = z
       .min(0)
       .max(pageSizeMax)
       .default(pageSizeDefault)
-      .meta({ description: '0 only with `count`' }),
+      .meta({ description: '0 only with `count` or `totals`' }),
     select,
     count: z
       .boolean()
       .default(false)
       .meta({ description: `Also count the entities of all pages, up to ${countedEntitiesMax}` }),
+    totals: z
+      .boolean()
+      .default(false)
+      .meta({ description: 'Also return the totals that the index keeps. Not with `range` or `filter`' }),
     withPositions: z.boolean().default(false).meta({ description: 'Also return `positions`' }),
   })
   .meta({ id: 'QueryRequest' });
@@ -309,6 +313,18 @@ const queryPage = entities
       .meta({
         description:
           'Only with `in` and `count`: the number of entities for each value, in the order of the request',
+      }),
+    totals: z
+      .array(
+        z.strictObject({
+          value: json.optional().meta({ description: 'Only with `in`' }),
+          count: z.number().int(),
+          sums: z.record(z.string(), z.number()).meta({ description: 'By the name of the field' }),
+        }),
+      )
+      .optional()
+      .meta({
+        description: 'Only on request: one total, or one for each value of `in`, in the order of the request',
       }),
     positions: z.array(z.string()).optional().meta({
       description:

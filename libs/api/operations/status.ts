@@ -205,6 +205,10 @@ const topology = z
           ready: z.boolean(),
           done: z.number().int().meta({ description: 'Entities that the build has processed' }),
           total: z.number().int().meta({ description: 'Entities of the type when the build began' }),
+          waitsForSwitch: z
+            .boolean()
+            .optional()
+            .meta({ description: 'The index has totals, so its build waits for `atoll upgrade finish`' }),
         }),
       )
       .meta({

@@ -1,6 +1,16 @@
 import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
-import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
+import type {
+  EntityValue,
+  IndexName,
+  IndexWhere,
+  SummedFields,
+  TotalsIndexName,
+  EntityEvent,
+  EventInput,
+  EntityUpdate,
+  NewEntity,
+} from '@atoll/schema';
 import { withoutZoneName } from '@atoll/core/encoding/instants.js';
 import { asSent } from '../features/query/may-match.js';
 import { AtollError, invalidRequest } from '../base/errors.js';
@@ -57,6 +67,14 @@ import {
   type QueryPage,
 } from '../features/query/queries.js';
 import {
+  readTotals,
+  type AnyTotalsQuery,
+  type OneKey,
+  type Total,
+  type TotalOfEach,
+  type TotalsOptions,
+} from '../features/query/totals.js';
+import {
   checkedPageOptions,
   readEntities,
   readInSession,
@@ -79,7 +97,7 @@ import {
 import { rejectUndefined } from '../base/reject-undefined.js';
 import { relist } from '../feeds/relist.js';
 import type { WriteStep } from '../request/request-steps.js';
-import type { FieldList, QueryArguments, Select, Selected } from '../base/selection.js';
+import type { AnyOf, FieldList, QueryArguments, Select, Selected } from '../base/selection.js';
 import type { SessionContext } from '../session/session-context.js';
 import { startDeadline } from '../session/start-deadline.js';
 import { regionOfReservation } from '../features/stock/with-reservation.js';
@@ -232,6 +250,17 @@ export interface EntityApi<E, All = unknown> {
         Include<E, With> & { readonly limit?: never }
     >
   ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
+  totals<I extends TotalsIndexName<E>, Lists>(
+    index: I,
+    query: AnyOf<IndexWhere<E, I>> & { readonly in: Lists } & TotalsOptions,
+  ): Promise<TotalOfEach<E, I, Lists>>;
+  /**
+   * The count and the sums of one key of an index with `totals`. Its cost does not grow with the count. With
+   * `in`, it returns one total for each value, in that order, and takes one request per 100 values.
+   *
+   * @throws AtollError as `query`; `invalid_request` for a `range` or a `filter`
+   */
+  totals<I extends TotalsIndexName<E>>(index: I, ...query: OneKey<E, I>): Promise<Total<SummedFields<E, I>>>;
   /**
    * Yields the first page of a query, and yields it again whenever it changes, at most five times a second.
    * It throws only errors that are not `retryable`, and otherwise waits for a region.
@@ -428,6 +457,10 @@ export class Entities<E> implements EntityApi<E> {
     const read = async (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
     const given = query as AnyQuery & AnyInclude;
     return readIncluding(context, type, given, read, ({ entities }) => entities) as Promise<Result>;
+  }
+
+  totals<Result>(index: string, query: unknown = {}): Promise<Result> {
+    return readTotals(this.context, { type: this.type, index }, query as AnyTotalsQuery) as Promise<Result>;
   }
 
   followQuery<Shown>(index: string, query: unknown = {}): LiveList<Shown> {

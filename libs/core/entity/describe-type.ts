@@ -17,8 +17,15 @@ export function describeType(type: EntityType) {
       ] as const,
   );
   const indexes = [...(type.indexes ?? [])].map(
-    ([index, { by, orderBy }]) =>
-      [index, { by: by.map((field) => field.name), orderBy: orderBy?.name ?? null }] as const,
+    ([index, { by, orderBy, totals }]) =>
+      [
+        index,
+        {
+          by: by.map((field) => field.name),
+          orderBy: orderBy?.name ?? null,
+          ...(totals && { totals: totals.map((field) => field.name) }),
+        },
+      ] as const,
   );
   return {
     name,

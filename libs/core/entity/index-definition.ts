@@ -33,6 +33,11 @@ export type IndexDefinition = {
    * id alone.
    */
   readonly orderBy: IndexedField | null;
+  /**
+   * If present, the index keeps a count for each key, and the sums of these fields, which have the shape
+   * `value` or `bounded`. Each entity then has only one key.
+   */
+  readonly totals?: readonly IndexedField[];
 };
 
 /** A bound of a range. A string has fewer than `sortedTextBytesMax` bytes. */

@@ -51,9 +51,10 @@ export interface ServerRegions extends RunningRegions {
   /**
    * Stops one process in order, such as `us-2`, and starts it with another build of the service.
    *
+   * @param schema as in the options. It applies to each process that starts from now on
    * @throws DevStackError
    */
-  replace(name: string, program: string): Promise<void>;
+  replace(name: string, program: string, schema: string): Promise<void>;
   /** Suspends one process, or lets it continue. */
   signal(name: string, signal: 'SIGSTOP' | 'SIGCONT'): void;
 }
@@ -168,7 +169,10 @@ async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions
       processes: services,
       stopping: stopping.signal,
       restartWith: (schema) => restart(graceMillis, async () => writeSchema(stack, schema)),
-      replace: async (name, program) => serviceNamed(name).replace(program),
+      async replace(name, program, schema) {
+        writeSchema(stack, schema);
+        await serviceNamed(name).replace(program);
+      },
       signal: (name, signal) => serviceNamed(name).process.running()?.signal(signal),
       stop,
     };

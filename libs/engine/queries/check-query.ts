@@ -64,6 +64,8 @@ export interface EntityQuery {
   readonly countMax?: number | undefined;
   /** The limit of the count for each value of `in`. Default: `countMax`. */
   readonly countMaxPerKey?: number | undefined;
+  /** Requests the totals that the index keeps. */
+  readonly totals?: boolean | undefined;
   /** The fields that the caller needs. Values can have others too. Default: all. */
   readonly select?: readonly string[] | undefined;
 }
@@ -144,8 +146,13 @@ export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<H
       `The type ${type.name} has no index '${query.index}'. ${known}`,
     );
   }
-  if (query.limit === 0 && query.countMax === undefined)
-    throw invalid('invalid_request', '/limit', 'The limit must be at least 1, unless the query has `count`.');
+  if (query.totals) checkTotals(index, query);
+  else if (query.limit === 0 && query.countMax === undefined)
+    throw invalid(
+      'invalid_request',
+      '/limit',
+      'The limit must be at least 1, unless the query has `count` or `totals`.',
+    );
   const anyOf = query.in && checkIn(type, index, query.in);
   return {
     index,
@@ -159,6 +166,22 @@ export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<H
     range: checkRange(type, index, range, hashing),
     finerDigits: finerDigitsOfRange(index, range),
   };
+}
+
+function checkTotals({ totals }: IndexDefinition, query: EntityQuery): void {
+  if (!totals)
+    throw invalid(
+      'invalid_request',
+      '/totals',
+      `The index '${query.index}' keeps no totals. Declare another index with \`totals\`.`,
+    );
+  const narrowing = (['range', 'filter'] as const).find((name) => Object.keys(query[name] ?? {}).length > 0);
+  if (narrowing)
+    throw invalid(
+      'invalid_request',
+      `/${narrowing}`,
+      `A total covers all entities of its key, so it takes no ${narrowing}. Put the field into \`by\` of the index, for a time as its day or month.`,
+    );
 }
 
 function finerDigitsOfRange({ orderBy }: IndexDefinition, range: QueryRange): Selection['finerDigits'] {

@@ -9,6 +9,7 @@ import { Signal } from '../runtime/signal.js';
 export interface IndexStatus extends IndexProgress {
   readonly type: string;
   readonly name: string;
+  readonly waitsForSwitch?: true;
 }
 
 /**
@@ -17,10 +18,13 @@ export interface IndexStatus extends IndexProgress {
  */
 const unusedIndexMillis = 24 * 3_600_000;
 const declareIntervalMillis = 600_000;
+const switchPollMillis = 200;
 /**
  * Pause between the steps of a build. It is about as long as a step, so a build uses half of one connection.
  */
 const stepPauseMillis = 10;
+/** A repair or a verification waits this long for a recount, which is enough for a small type. */
+const recountWaitMillis = 500;
 
 interface DeclaredIndex {
   readonly type: string;
@@ -43,6 +47,7 @@ export class IndexBuilder {
   private readonly progress = new Map<string, IndexProgress>();
   private readonly background = new BackgroundWork();
   private readonly wake = new Signal();
+  private readonly wakeCleanup = new Signal();
 
   constructor(private readonly context: RegionContext) {
     this.declared = [...context.userTypes.values()].flatMap(({ name: type, indexes = [] }) =>
@@ -51,9 +56,8 @@ export class IndexBuilder {
   }
 
   start(): void {
-    this.background.repeat(this.context.clock, declareIntervalMillis, () =>
-      this.context.jobFailures.attempt('index cleanup', () => this.removeUnused()),
-    );
+    const cleanUp = () => this.context.jobFailures.attempt('index cleanup', () => this.removeUnused());
+    this.background.repeat(this.context.clock, declareIntervalMillis, cleanUp, this.wakeCleanup);
     this.background.add(this.build(), this.wake);
   }
 
@@ -66,6 +70,7 @@ export class IndexBuilder {
       type,
       name,
       ...this.progressOf(definition),
+      ...(this.waitsForSwitch(definition) && { waitsForSwitch: true }),
     }));
   }
 
@@ -82,6 +87,26 @@ export class IndexBuilder {
     this.progress.set(indexIdentity(index), progress);
   }
 
+  /** A process of protocol version 2 does not know totals, and would write a trigger without them. */
+  waitsForSwitch(index: IndexDefinition): boolean {
+    return index.totals !== undefined && !this.context.protocol.mayWrite(3);
+  }
+
+  /**
+   * Counts the totals of a type again, in the background.
+   *
+   * @throws LogUnavailable
+   */
+  async recount(type: string): Promise<void> {
+    const { log, clock, progress } = this.context;
+    const indexes = this.definitions().filter((index) => index.type === type && index.totals);
+    if (indexes.length === 0) return;
+    await log.indexes.recountTotals(type);
+    for (const index of indexes) this.noteNotReady(index, unknownProgress);
+    const areReady = (): boolean => indexes.every((index) => this.progressOf(index).isReady);
+    await progress.until(areReady, clock.monotonicMillis() + recountWaitMillis);
+  }
+
   private async build(): Promise<void> {
     const { clock, timing } = this.context;
     let stalls = 0;
@@ -89,8 +114,9 @@ export class IndexBuilder {
     while (!this.background.isStopping) {
       const unfinished = this.definitions().filter((index) => !this.progressOf(index).isReady);
       if (unfinished.length === 0) {
-        hasAdvanced = false;
-        await this.wake.wait();
+        [hasAdvanced, stalls] = [false, 0];
+        const isAnyWaiting = this.declared.some(({ definition }) => this.waitsForSwitch(definition));
+        await (isAnyWaiting ? this.wake.wait(clock, switchPollMillis) : this.wake.wait());
         continue;
       }
       hasAdvanced = await this.step(unfinished, { mayBeUnstored: !hasAdvanced });
@@ -130,6 +156,8 @@ export class IndexBuilder {
     const before = this.progressOf(index);
     const after = await this.context.log.indexes.buildIndex(index);
     this.progress.set(indexIdentity(index), after);
+    // A recount leaves the replaced entries and totals, which no erasure reaches.
+    if (after.isReady && index.totals) this.wakeCleanup.notify();
     if (after.isReady) this.context.progress.notify();
     else if (after.done === 0)
       throw new OperatingError(
@@ -150,7 +178,8 @@ export class IndexBuilder {
       await this.background.sleep(clock, stepPauseMillis);
   }
 
+  /** The indexes that may be stored now. */
   private definitions(): readonly IndexDefinition[] {
-    return this.declared.map(({ definition }) => definition);
+    return this.declared.map(({ definition }) => definition).filter((index) => !this.waitsForSwitch(index));
   }
 }

@@ -159,6 +159,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const queries = buildQueries(context, { antiEntropy, reads, lifecycle: lifecycle.region });
   const verification = buildVerification(context, {
+    indexBuilder: queries.indexBuilder,
     entityLog,
     shardWork,
     memory,

@@ -7,6 +7,7 @@ import type { EntityCheckpoints } from '../executor/entity-checkpoints.js';
 import type { Response, ResponseTo } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
+import type { IndexBuilder } from '../queries/index-builder.js';
 import type { Replication } from '../replication/build-replication.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -14,7 +15,7 @@ import type { ShardMemory } from '../shard/build-shard-memory.js';
 import type { VerificationMessage } from './asked-regions.js';
 import { BackgroundVerification } from './background-verification.js';
 import { checkChain, singleEvent, wholeLog } from './check-chain.js';
-import { EntityChecks } from './entity-checks.js';
+import { EntityChecks, type DigestsRequest } from './entity-checks.js';
 import { EntityRebuilds } from './entity-rebuilds.js';
 import { VerificationRuns } from './verification-runs.js';
 
@@ -32,6 +33,7 @@ export function buildVerification(
     lifecycle,
     peerRequests,
     entityLog,
+    indexBuilder,
   }: {
     readonly shardWork: ShardWorkParts;
     readonly memory: ShardMemory;
@@ -40,6 +42,7 @@ export function buildVerification(
     readonly lifecycle: RegionLifecycle;
     readonly peerRequests: PeerRequests;
     readonly entityLog: EntityLog;
+    readonly indexBuilder: Pick<IndexBuilder, 'recount'>;
   },
 ) {
   let inProgress = 0;
@@ -49,6 +52,7 @@ export function buildVerification(
       throw new OperatingError('overloaded', 'too many verifications are running at once');
     inProgress += 1;
     try {
+      if (beginsDeepCheckOfType(request)) await mapStorageErrors(() => indexBuilder.recount(request.type));
       return (await mapStorageErrors(() => respond(context, entityLog, request))) as ResponseTo<R['kind']>;
     } finally {
       inProgress -= 1;
@@ -73,6 +77,7 @@ export function buildVerification(
     rebuild: {
       async execute(request, shard) {
         await mapStorageErrors(() => rebuilds.rebuild(request, shard));
+        await mapStorageErrors(() => indexBuilder.recount(request.type));
         return { kind: 'rebuilt' };
       },
     },
@@ -85,6 +90,10 @@ export function buildVerification(
     verificationRuns,
     runnable: new BackgroundVerification(context, { verificationRuns, ownedShards, lifecycle }),
   };
+}
+
+function beginsDeepCheckOfType(request: VerificationMessage): request is DigestsRequest {
+  return request.kind === 'digests' && request.isDeep && request.from === '';
 }
 
 async function respond(

@@ -19,7 +19,7 @@ useFastClock();
 const entities = {
   cart: entity({
     fields: { coupon: lastWriterWins(), views: counter(), wish: text() },
-    indexes: { byCoupon: { by: ['coupon'], orderBy: 'views' } },
+    indexes: { byCoupon: { by: ['coupon'], orderBy: 'views', totals: ['views'] } },
   }),
   account: entity({
     fields: { views: counter() },
@@ -170,6 +170,7 @@ const requests: Partial<Record<OperationName, () => ApiRequest[] | Promise<ApiRe
     },
     { path: type, body: { index: 'byCoupon', where: { coupon: 'TEN' }, range: { gt: 0 } } },
     { path: type, body: { index: 'byCoupon', in: { coupon: ['TEN', null] }, select: [], count: true } },
+    { path: type, body: { index: 'byCoupon', in: { coupon: ['TEN', null] }, limit: 0, totals: true } },
   ],
   GetEntityAt: async () => {
     const { entries } = await prepare('GetHistory', { path: cart('met') });

@@ -17,7 +17,7 @@ export function indexedCart(
   fields: Fields,
   index: IndexSchema,
 ): { readonly type: EntityType; readonly index: IndexDefinition } {
-  const cart = entity({ fields, indexes: { it: index as IndexSchema<never, never> } });
+  const cart = entity({ fields, indexes: { it: index as IndexSchema<never, never, never> } });
   const type = defineAtoll({ entities: { cart } }).entityTypes.get('cart');
   const definition = type?.indexes?.get('it');
   if (!type || !definition) throw new Error('both are declared');

@@ -11,6 +11,7 @@ import type { MemoryDatabase, ShardTable } from '../memory-database.js';
 import { compareInIndex } from '@atoll/core/entity/index-order.js';
 import { scanIndex } from './scan-index.js';
 import { cursorsOf, requireCheckedServer, entitiesOf, listed } from './table-rows.js';
+import { totalOf } from './total-of.js';
 
 const notStored: IndexProgress = { isReady: false, done: 0, total: 0 };
 
@@ -36,6 +37,9 @@ export class MemoryIndexStore implements IndexStore {
     }
     return record?.progress ?? notStored;
   }
+
+  /** Each query scans the entities, so no total is stored. */
+  async recountTotals(): Promise<void> {}
 
   async removeUnusedIndexes(unusedMillis: number): Promise<boolean> {
     const { indexes, nowMillis } = this.database;
@@ -75,6 +79,9 @@ export class MemoryIndexStore implements IndexStore {
       next: rest.length > rows.length ? rest[rows.length - 1]?.position : undefined,
       count: countMax === undefined ? undefined : Math.min(matches.length, countMax),
       counts: query.in && countMax !== undefined ? keyGroupsOf(query).map(countOf) : undefined,
+      totals: query.withTotals
+        ? keyGroupsOf(query).map((where) => totalOf(found, { index, where }))
+        : undefined,
       lastApplied: new Map(lastApplied.filter(([, vector]) => vector.size > 0)),
     };
   }

@@ -27,6 +27,7 @@ const notCopied: ReadonlySet<string> = new Set([
   'freshness',
   'entity_index',
   'index_entry',
+  'index_total',
   'index_name',
   'retention_progress',
   'bootstrap_progress',

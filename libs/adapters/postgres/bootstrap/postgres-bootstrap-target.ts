@@ -105,7 +105,8 @@ function insertFrom({ sqlName, columns }: CopiedTable, from: string): string {
 async function discard(client: ClientBase, what: 'tables' | 'all'): Promise<void> {
   const tables = (await copiedTables(client)).filter(({ name }) => !storedLast.has(name));
   // A process that had begun to join may have declared indexes. Their triggers then add entries.
-  const further = ['atoll.bootstrap_page', 'atoll.index_entry', ...(what === 'all' ? ['atoll.event'] : [])];
+  const ofIndexes = ['atoll.index_entry', 'atoll.index_total'];
+  const further = ['atoll.bootstrap_page', ...ofIndexes, ...(what === 'all' ? ['atoll.event'] : [])];
   await client.query(`truncate ${[...tables.map(({ sqlName }) => sqlName), ...further].join()}`);
 }
 
@@ -139,6 +140,8 @@ async function storeRows(client: ClientBase, step: number, page: string): Promis
   if (name === compactedEvents) return void (await client.query(deleteGaps, [rows]));
   const table = (await copiedTables(client)).find((one) => one.name === name);
   if (!table) throw new LogUnavailable(`the source sent the table '${name}', which is not copied`);
+  // Entities change totals, and so does the build of an index. Without the lock, the two could deadlock.
+  if (name === 'entity') await client.query('select from atoll.shard_owner order by shard for update');
   if (storedLast.has(name))
     await client.query('insert into atoll.bootstrap_page (step, table_name, rows) values ($1, $2, $3)', [
       step,

@@ -15,6 +15,7 @@ import {
 import { presentValue } from '../entity-columns.js';
 import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
 import { comparedKeySql } from './instant-sql.js';
+import { addToTotal, totalVariable, type TotalChange } from './totals-sql.js';
 
 export interface StoredIndex {
   /** The first bytes of each of its keys. */
@@ -51,6 +52,7 @@ export function triggerSql(type: string, indexes: readonly StoredIndex[]): strin
       after jsonb;
       old_key bytea;
       new_key bytea;
+      ${indexes.some(({ definition }) => definition.totals) ? totalVariable : ''}
     begin
       if tg_op = 'UPDATE' and not new.changed_fields && array[${indexed.join()}]::text[] then return null; end if;
       before := atoll.parse_value(atoll.patched(old.value, old.whole_value));
@@ -67,8 +69,8 @@ export function triggerSql(type: string, indexes: readonly StoredIndex[]): strin
     ${trigger('unindex', 'delete', 'old')}`;
 }
 
-function fieldsOf({ by, orderBy }: IndexDefinition): readonly IndexedField[] {
-  return orderBy ? [...by, orderBy] : by;
+function fieldsOf({ by, orderBy, totals = [] }: IndexDefinition): readonly IndexedField[] {
+  return [...by, ...(orderBy ? [orderBy] : []), ...totals];
 }
 
 /** An entry may exist already, or be missing, while the index is built. */
@@ -86,12 +88,41 @@ function replaceEntries({ id, definition }: StoredIndex): string {
        on conflict do nothing;`
     : `old_key := ${keyIn('before')};
        new_key := ${keyIn('after')};
-       if old_key is not null then delete from atoll.index_entry where key = old_key and id = entity_id; end if;
-       if new_key is not null then insert into atoll.index_entry values (new_key, entity_id) on conflict do nothing; end if;`;
+       ${definition.totals ? moveCountedEntry(definition.totals) : moveEntry('', '')}`;
   return `
     if (before is null) <> (after is null) or ${changes.join(' or ')} then
       ${statements}
     end if;`;
+}
+
+/** Each argument is a statement that follows the delete or the insert. */
+function moveEntry(afterDelete: string, afterInsert: string): string {
+  return `
+    if old_key is not null then delete from atoll.index_entry where key = old_key and id = entity_id; ${afterDelete} end if;
+    if new_key is not null then
+      insert into atoll.index_entry values (new_key, entity_id) on conflict do nothing; ${afterInsert}
+    end if;`;
+}
+
+/** Most writes change only an amount, and so need not move the entry. */
+function moveCountedEntry(summed: readonly IndexedField[]): string {
+  const change = (
+    row: 'old' | 'new',
+    count: TotalChange['count'],
+    amountOf: (field: IndexedField) => string,
+  ) => addToTotal({ entry: `${row}_key`, shard: `${row}.shard`, count, amounts: summed.map(amountOf) });
+  const added = (field: IndexedField): string => amountSql(field, 'after');
+  const removed = (field: IndexedField): string => `-${amountSql(field, 'before')}`;
+  return `
+    if old_key = new_key and exists (select from atoll.index_entry where key = old_key and id = entity_id) then
+      ${change('new', '0', (field) => `${added(field)} ${removed(field)}`)}
+    else
+      ${moveEntry(ifFound(change('old', '-1', removed)), ifFound(change('new', '1', added)))}
+    end if;`;
+}
+
+function ifFound(statements: string): string {
+  return `if found then ${statements} end if;`;
 }
 
 /** Commits wait so long for the rows that a step has locked. */
@@ -112,8 +143,14 @@ const countedPagesMax = 2_000;
  * step waits only for its first row, and ends at any other locked one: a commit locks rows in any order, so
  * waiting could deadlock. A deleted entity needs no lock: it has no keys, and the trigger adds all of them if
  * a commit creates it again.
+ *
+ * A step can change the totals of any shard, so it first locks all shards, in the order in which commits do.
+ *
+ * @param hash that of the row in `entity_index`
  */
-export function buildStepSql(index: IndexDefinition): string {
+export function buildStepSql(index: IndexDefinition, hash = hashOf(index)): string {
+  const amounts = index.totals?.map((field) => amountSql(field, 'parsed'));
+  const entry = `atoll.group_key(build.id, ${bySql(index, 'parsed')})`;
   const body = `
     declare
       build atoll.entity_index;
@@ -122,9 +159,11 @@ export function buildStepSql(index: IndexDefinition): string {
       entity_id text;
       stored bytea;
       parsed jsonb;
+      entity_shard smallint;
+      ${totalVariable}
     begin
       select * into build from atoll.entity_index
-      where hash = ${literal(hashOf(index))} and built_to is not null for update skip locked;
+      where hash = ${literal(hash)} and built_to is not null for update skip locked;
       if not found then return; end if;
       -- A step that a crash loses is retried. Commits need not wait for its flush.
       set local synchronous_commit = off;
@@ -133,9 +172,10 @@ export function buildStepSql(index: IndexDefinition): string {
         select count(*) * 100 / percent into build.total
         from atoll.entity tablesample system (percent) where type = build.type and value is not null;
       end if;
+      ${amounts ? 'perform from atoll.shard_owner order by shard for update;' : ''}
       <<step>> begin
-        for entity_id in
-          select id from atoll.entity where is_live and type || '' = build.type and id > build.built_to order by id
+        for entity_id, entity_shard in
+          select id, shard from atoll.entity where is_live and type || '' = build.type and id > build.built_to order by id
         loop
           exit step when clock_timestamp() > deadline;
           if deadline is null then
@@ -148,6 +188,7 @@ export function buildStepSql(index: IndexDefinition): string {
           parsed := atoll.parse_value(stored);
           insert into atoll.index_entry select key, entity_id from (${keysQuery('build.id', partsQuery(index, 'parsed'))}) as added
           on conflict do nothing;
+          ${amounts ? ifFound(addToTotal({ entry, shard: 'entity_shard', count: '1', amounts })) : ''}
           build.built_to := entity_id;
           build.done := build.done + (stored is not null)::int;
         end loop;
@@ -197,8 +238,17 @@ function bySql({ by }: IndexDefinition, value: string): string {
 
 function orderSql({ orderBy }: IndexDefinition, value: string): string {
   if (!orderBy) return `'null'::jsonb`;
-  const shown = fieldSql(orderBy, value);
-  if (orderBy.shape !== 'bounded') return comparedKeySql(orderBy.times, shown);
+  return orderBy.shape === 'bounded'
+    ? unitsSql(orderBy, value)
+    : comparedKeySql(orderBy.times, fieldSql(orderBy, value));
+}
+
+function amountSql(field: IndexedField, value: string): string {
+  return `atoll.amount(${field.shape === 'bounded' ? unitsSql(field, value) : fieldSql(field, value)})`;
+}
+
+function unitsSql(boundedCounter: IndexedField, value: string): string {
+  const shown = fieldSql(boundedCounter, value);
   return `case jsonb_typeof(${shown}) when 'object' then coalesce(${shown} -> 'value', 'null') else ${shown} end`;
 }
 

@@ -1,26 +1,25 @@
-import type { ClientBase } from 'pg';
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
-import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import {
   keyGroupsOf,
   type IndexProgress,
   type IndexQuery,
   type IndexStore,
+  type IndexTotal,
 } from '@atoll/engine/ports/stores/index-store.js';
 import { stateBytes } from '../entity-columns.js';
-import { sqlStateOf, lockNotAvailable } from '../failures.js';
+import { changeIndexes } from '../indexes/change-indexes.js';
 import { isWithinFinerDigits, rangeParameter } from '../indexes/finer-digits-sql.js';
-import { buildStepSql, hashOf, triggerSql } from '../indexes/index-sql.js';
-import { lockDatabaseSchema } from '../migrate.js';
+import { buildStepSql, hashOf } from '../indexes/index-sql.js';
+import { beginRecount, copyHashOf, finishRecount, requestRecount } from '../indexes/recounts.js';
+import { groupKeyBytes, totalOfEachGroup, type StoredTotal } from '../indexes/totals-sql.js';
 import type { Statement, Row } from '../protocol/binary-query.js';
 import { listedBinaryColumns, listedColumns, readListed } from './postgres-entity-store.js';
 import type { StoreContext } from './store-context.js';
-import type { StorePool } from './store-pool.js';
 
 /**
  * The life of an index, by its row in `entity_index`:
@@ -32,15 +31,6 @@ import type { StorePool } from './store-pool.js';
  * The trigger of a type maintains the indexes that are building or ready.
  */
 
-/** Longest wait for the lock that changes a trigger. Commits queue behind it. */
-const lockMillisMax = 100;
-
-/**
- * A vacuum holds the table for minutes. Commits do not queue behind the wait for this weaker lock, and
- * Postgres cancels an autovacuum after a wait of `deadlock_timeout`, by default 1 s.
- */
-const waitForVacuum = 'set local lock_timeout = 2000; lock table atoll.entity in share update exclusive mode';
-
 /** Locks the rows in one order, so that two processes cannot deadlock. */
 const renewDeclaredIndexes: Statement = {
   name: 'atoll_renew_indexes',
@@ -49,42 +39,6 @@ const renewDeclaredIndexes: Statement = {
     where id = any (array(select id from atoll.entity_index where hash = any ($1::text[]) order by id for update))
     returning hash`,
 };
-
-/**
- * Changes rows of `entity_index` and the triggers in one transaction. So each commit that does not maintain a
- * new index has ended before its build begins. Changes nothing if a lock is not free soon.
- *
- * @param change returns the types whose indexes it has changed
- */
-async function changeIndexes(
-  pool: StorePool,
-  change: (client: ClientBase) => Promise<readonly string[]>,
-): Promise<void> {
-  try {
-    await pool.transaction(async (client) => {
-      await client.query(`${waitForVacuum}; set local lock_timeout = ${lockMillisMax}`);
-      await lockDatabaseSchema(client);
-      const types = new Set(await change(client));
-      const { rows } = await client.query<{ id: number; definition: string }>(
-        'select id, definition from atoll.entity_index where hash is not null order by id',
-      );
-      const stored = rows.map(({ id, definition }) => ({
-        id,
-        definition: parseJson(definition) as IndexDefinition,
-      }));
-      const triggers = [...types].map((type) =>
-        triggerSql(
-          type,
-          stored.filter(({ definition }) => definition.type === type),
-        ),
-      );
-      // One message: a process that pauses before its commit would block the commits of all others.
-      await client.query([...triggers, 'commit'].join(';'));
-    });
-  } catch (error) {
-    if (!(error instanceof LogUnavailable) || sqlStateOf(error.cause) !== lockNotAvailable) throw error;
-  }
-}
 
 /** The columns of `entity_index` that `readProgress` reads. */
 const progressColumns = 'built_to is null, done, total';
@@ -96,7 +50,7 @@ function readProgress([isReady, done, total]: Row = []): IndexProgress {
 
 const selectProgress: Statement = {
   name: 'atoll_index_progress',
-  text: `select ${progressColumns} from atoll.entity_index where hash = $1`,
+  text: `select ${progressColumns}, recount from atoll.entity_index where hash = $1`,
 };
 
 const isUnused = `hash is not null and declared_at <= clock_timestamp() - $1::float8 * interval '1 ms'`;
@@ -110,8 +64,8 @@ const selectUnused: Statement = {
 const deletedEntriesMax = 5_000;
 
 /**
- * Deletes the next entries of a removed index, or its row if it has none. Returns a row if it has found such
- * an index.
+ * Deletes the next entries of a removed index with their totals, or its row if it has none. Returns a row if
+ * it has found such an index.
  *
  * Deleted entries stay in the primary key until a vacuum. Without a stored position, each step would pass all
  * of them.
@@ -134,6 +88,10 @@ const deleteEntries: Statement = {
       update atoll.entity_index set deleted_to_key = last.key, deleted_to_id = last.id
       from (select key, id from entries order by key desc, id desc limit 1) as last
       where entity_index.id = (select id from removed)
+    ), totals as (
+      delete from atoll.index_total
+      where key >= (select substr(after_key, 1, ${groupKeyBytes}) from removed)
+        and key <= coalesce((select key from entries order by key desc limit 1), (select int4send(id + 1) from removed))
     ), emptied as (
       delete from atoll.entity_index where id = (select id from removed) and not exists (select from entries)
     )
@@ -148,7 +106,7 @@ const deleteEntries: Statement = {
  * byte 0 is the next one.
  */
 const bounds = `
-  select place,
+  select place, prefix,
     prefix || coalesce(gt || decode('00', 'hex'), gte, substr(coalesce(lt, lte), 1, 1), '') as low,
     prefix || coalesce(lt, lte || decode('00', 'hex'), substr(coalesce(gt, gte), 1, 1) || decode('ff', 'hex'), decode('ff', 'hex')) as high,
     prefix || lte as last,
@@ -188,9 +146,6 @@ function isUnapplied(seq: string): string {
     select from atoll.unapplied_event as one where (one.shard, one.actor, one.seq) = (cursor.shard, cursor.actor, ${seq}) offset 0)`;
 }
 
-/** Bytes of a key before its sort key: see `group_key` in `database-schema.ts`. */
-const groupKeyBytes = 20;
-
 const countPerGroup = (matchingIds: string): string => `
   select json_agg((select count(*) from (${matchingIds} limit $9::text::int8) as counted) order by place) from bounds`;
 
@@ -213,6 +168,7 @@ interface PageShape extends Pick<IndexQuery, 'order'> {
   readonly isCounted: boolean;
   /** A bound has finer digits than the keys. */
   readonly isFine: boolean;
+  readonly withTotals: boolean;
 }
 
 /** `progressColumns`, and then what a page has besides its rows. */
@@ -221,6 +177,7 @@ type Summary = readonly [
   done: number,
   total: number | null,
   lastApplied: SeqsByActor | null,
+  totals: readonly StoredTotal[] | 'doubtful' | null,
   countPerGroup?: readonly number[] | null,
   countOfAllGroups?: number,
 ];
@@ -232,7 +189,7 @@ type Summary = readonly [
  * Parameters, all as text: 1 hash of the index, 2 type, 3 groups of keys, 4 `rangeParameter`, 5 and 6
  * `after`, 7 `limit`, 8 `bytesMax`, 9 and 10 the limits of the counts.
  */
-function pageSql({ order, hasIn, isCounted, isFine }: PageShape): string {
+function pageSql({ order, hasIn, isCounted, isFine, withTotals }: PageShape): string {
   const isExact = isFine ? `and ${isWithinFinerDigits}` : '';
   const matchingIds = `select id from atoll.index_entry where key >= low and key < high ${isExact}`;
   const { isAfterStart, start, isBeforeEnd } = directions[order];
@@ -251,12 +208,14 @@ function pageSql({ order, hasIn, isCounted, isFine }: PageShape): string {
     ? `select distinct ${entriesOfGroups} order by sort_key ${order}, id ${order} limit ${limit} + 1`
     : `select ${entriesOfGroups} offset 0`;
   const counts = `, (${countPerGroup(matchingIds)})${hasIn ? `, (${countOfAllGroups(matchingIds)})` : ''}`;
+  const totals = `case when has_doubtful_totals then '"doubtful"' else (${totalOfEachGroup}) end`;
   const isOnPage = `place <= (select ${limit}) and (before = 0 or before < (select $8::text::int8))`;
   return `
-    with index as materialized (select id, built_to, done, total from atoll.entity_index where hash = $1::text),
+    with index as materialized (
+      select id, built_to, done, total, has_doubtful_totals from atoll.entity_index where hash = $1::text),
     cursors as materialized (select shard, actor, stored, applied from atoll.cursor),
     bounds as materialized (${bounds})
-    select 0, json_build_array(${progressColumns}, (${lastApplied}) ${isCounted ? counts : ''})::text,
+    select 0, json_build_array(${progressColumns}, (${lastApplied}), ${withTotals ? totals : 'null'} ${isCounted ? counts : ''})::text,
       null, null::int2, null::bytea, null::bytea, null::boolean, null::boolean
     from index
     union all
@@ -274,7 +233,7 @@ function pageSql({ order, hasIn, isCounted, isFine }: PageShape): string {
 const pageStatements = new Map<string, Statement>();
 
 function pageStatement(shape: PageShape): Statement {
-  const name = `atoll_index_page_${shape.order}${shape.hasIn ? '_in' : ''}${shape.isCounted ? '_counted' : ''}${shape.isFine ? '_fine' : ''}`;
+  const name = `atoll_index_page_${shape.order}${shape.hasIn ? '_in' : ''}${shape.isCounted ? '_counted' : ''}${shape.isFine ? '_fine' : ''}${shape.withTotals ? '_totals' : ''}`;
   return getOrPut(pageStatements, name, () => ({
     name,
     text: pageSql(shape),
@@ -292,20 +251,26 @@ function readLastApplied(byActor: SeqsByActor | null): SessionCursors {
   return byShard;
 }
 
+/** This is the only place that rounds a sum. */
+function readTotal([count, sums]: StoredTotal): IndexTotal {
+  return { count, sums: sums.map(Number) };
+}
+
 export class PostgresIndexStore implements IndexStore {
   constructor(private readonly context: StoreContext) {}
 
   async declareIndexes(indexes: readonly IndexDefinition[]): Promise<void> {
     const unknown = new Map(indexes.map((index) => [hashOf(index), index]));
-    for (const [hash] of await this.context.reads.run(renewDeclaredIndexes, [[...unknown.keys()]]))
+    const declared = [...unknown.keys(), ...indexes.filter(({ totals }) => totals).map(copyHashOf)];
+    for (const [hash] of await this.context.reads.run(renewDeclaredIndexes, [declared]))
       unknown.delete(hash as string);
     if (unknown.size === 0) return;
     await changeIndexes(this.context.reads, async (client) => {
       const types: string[] = [];
       for (const [hash, index] of unknown) {
         const { rowCount } = await client.query(
-          'insert into atoll.entity_index (type, hash, definition) values ($1, $2, $3) on conflict do nothing',
-          [index.type, hash, indexIdentity(index)],
+          'insert into atoll.entity_index (type, hash, definition, has_totals) values ($1, $2, $3, $4) on conflict do nothing',
+          [index.type, hash, indexIdentity(index), index.totals !== undefined],
         );
         if (rowCount === 1) types.push(index.type);
       }
@@ -314,9 +279,26 @@ export class PostgresIndexStore implements IndexStore {
   }
 
   async buildIndex(index: IndexDefinition): Promise<IndexProgress> {
-    await this.context.reads.run({ name: '', text: buildStepSql(index) });
-    const [row] = await this.context.reads.run(selectProgress, [hashOf(index)]);
-    return readProgress(row);
+    const { reads } = this.context;
+    const row = await this.step(index, hashOf(index));
+    const [isBuilt, , , recount] = row;
+    if (!isBuilt || recount === null) return readProgress(row);
+    if (recount === 'due') await beginRecount(reads, index);
+    const copy = readProgress(await this.step(index, copyHashOf(index)));
+    if (copy.isReady) await finishRecount(reads, index);
+    const [after = []] = await reads.run(selectProgress, [hashOf(index)]);
+    return after[3] === null ? readProgress(after) : { ...copy, isReady: false };
+  }
+
+  /** @returns the row of `selectProgress` after the step */
+  private async step(index: IndexDefinition, hash: string): Promise<Row> {
+    await this.context.reads.run({ name: '', text: buildStepSql(index, hash) });
+    const [row = []] = await this.context.reads.run(selectProgress, [hash]);
+    return row;
+  }
+
+  async recountTotals(type: string): Promise<void> {
+    await this.context.reads.run(requestRecount, [type]);
   }
 
   async removeUnusedIndexes(unusedMillis: number): Promise<boolean> {
@@ -333,7 +315,7 @@ export class PostgresIndexStore implements IndexStore {
 
   async queryIndex(query: IndexQuery): ReturnType<IndexStore['queryIndex']> {
     const { index, order, after, limit, bytesMax = Number.MAX_SAFE_INTEGER } = query;
-    const { countMax, countMaxPerKey = countMax } = query;
+    const { countMax, countMaxPerKey = countMax, withTotals = false } = query;
     const [hasIn, isCounted] = [query.in !== undefined, countMax !== undefined];
     const countLimits = hasIn ? [countMaxPerKey, countMax] : [countMax];
     const parameters = [
@@ -349,7 +331,7 @@ export class PostgresIndexStore implements IndexStore {
     ];
     const { reads, serverCheck } = this.context;
     const read = reads.runBinary(
-      pageStatement({ order, hasIn, isCounted, isFine: query.finerDigits !== undefined }),
+      pageStatement({ order, hasIn, isCounted, isFine: query.finerDigits !== undefined, withTotals }),
       parameters.map((value) => (to) => to.text(String(value), 'utf8')),
     );
     const [first, ...entries] = (await serverCheck.trusted(read)).toSorted(
@@ -358,7 +340,9 @@ export class PostgresIndexStore implements IndexStore {
     const summary = first && (parseJson(first[1] as string) as Summary);
     const progress = readProgress(summary);
     if (!summary || !progress.isReady) return { kind: 'not-ready', progress };
-    const [, , , cursors, counts, count = counts?.[0]] = summary;
+    const [, , , cursors, totals, counts, count = counts?.[0]] = summary;
+    if (totals === 'doubtful')
+      return { kind: 'not-ready', progress: { ...progress, isReady: false, done: 0 } };
     const listed = entries.filter(([, , , , state]) => state !== null);
     const positions = listed.map(([, key, id]) => ({
       sortKey: Buffer.from(key as string, 'hex'),
@@ -373,6 +357,7 @@ export class PostgresIndexStore implements IndexStore {
       next: isLast ? undefined : positions.at(-1),
       count,
       counts: hasIn && isCounted ? (counts ?? []) : undefined,
+      totals: withTotals ? (totals ?? []).map(readTotal) : undefined,
       lastApplied: readLastApplied(cursors),
     };
   }

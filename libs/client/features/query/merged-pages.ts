@@ -5,7 +5,7 @@ import { chunksOf } from '@atoll/core/encoding/collections.js';
 import type { CheckDeadline } from '../../session/start-deadline.js';
 
 /** Requests of one call that are in flight at a time. */
-const concurrentPartsMax = 8;
+export const concurrentPartsMax = 8;
 
 /** Each further request of a part with a filter has so many times the limit. */
 const limitGrowth = 4;

@@ -58,6 +58,15 @@ export interface IndexQuery {
   readonly countMax?: number | undefined;
   /** The limit of the count for each key of `in`. Default: `countMax`. */
   readonly countMaxPerKey?: number | undefined;
+  /** Requests `IndexPage.totals`. The index must have totals, and the query no `range`. */
+  readonly withTotals?: boolean | undefined;
+}
+
+/** The entities that have one key for each field of `by`. */
+export interface IndexTotal {
+  readonly count: number;
+  /** In the order of the index's `totals`. Empty if the count is 0. */
+  readonly sums: readonly number[];
 }
 
 /** The keys for all fields of `by`: once, or once for each key of `in`. */
@@ -80,6 +89,8 @@ export interface IndexPage {
   readonly count: number | undefined;
   /** The count for each key of `in`, in that order; `undefined` without `in` or `countMax`. */
   readonly counts: readonly number[] | undefined;
+  /** One for each of `keyGroupsOf`; `undefined` without `withTotals`. */
+  readonly totals: readonly IndexTotal[] | undefined;
   /**
    * Per shard and actor, the last stored event that is neither pending nor quarantined. If us:7 is pending
    * and us:8 is applied, this is 8, while the cursor `applied` is 6. The page can show us:8, so the reader's
@@ -106,13 +117,21 @@ export interface IndexStore {
    */
   buildIndex(index: IndexDefinition): Promise<IndexProgress>;
   /**
+   * Requests that the totals of a type are counted again, unless that is in progress. `buildIndex` then does
+   * the steps, and reports the index as not ready. Queries continue to use it.
+   */
+  recountTotals(type: string): Promise<void>;
+  /**
    * Does one short step of removing the indexes that no process has declared for `unusedMillis`, by the clock
    * of the database.
    *
    * @returns whether more is left to remove
    */
   removeUnusedIndexes(unusedMillis: number): Promise<boolean>;
-  /** Checks that the index is ready in the snapshot that it reads. */
+  /**
+   * Checks that the index is ready in the snapshot that it reads. After a repair, its totals are not ready
+   * until `buildIndex` has counted them again.
+   */
   queryIndex(
     query: IndexQuery,
   ): Promise<IndexPage | { readonly kind: 'not-ready'; readonly progress: IndexProgress }>;

@@ -32,7 +32,7 @@ export interface VerificationStore {
   restoreEvent(stored: StoredEvent): Promise<void>;
   /**
    * Replaces the row of an entity with its entries in indexes, and deletes its checkpoint. No batch of the
-   * shard may be in progress.
+   * shard may be in progress. The totals of the type are then not ready, see `IndexStore.queryIndex`.
    *
    * @returns false if the fence or the base snapshot differs. Nothing is written then
    */
