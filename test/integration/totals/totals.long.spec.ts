@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { expect, it, type TestContext } from 'vitest';
+import { hashOf, triggerSql } from '@atoll/adapters/postgres/indexes/index-sql.js';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import {
@@ -12,6 +13,7 @@ import {
   verify,
   type RegionClient,
 } from '@atoll/client/admin';
+import { indexIdentity } from '@atoll/core/entity/index-definition.js';
 import { compiledModule } from '../../paths.js';
 import { seededRandom } from '../../test-seed.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
@@ -19,12 +21,13 @@ import { execute } from '../own-database.js';
 import { untilNone } from '../retention/pass-days.js';
 import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
+import countedRatings from './counted-ratings.js';
 
 const plain = compiledModule('integration/totals/ratings.js');
 const counted = compiledModule('integration/totals/counted-ratings.js');
 const regions = ['us', 'eu'];
 const titles = ['a', 'b', 'c'];
-const timeout = 600_000;
+const timeout = 240_000;
 
 async function open(context: TestContext, processes: number): Promise<FaultHarness> {
   const harness = await openFaultHarness(sharedStack(), {
@@ -201,7 +204,13 @@ async function bootstrapTwice(harness: FaultHarness): Promise<void> {
     async () => (await readTopology(harness.client('eu')).catch(() => undefined))?.state === 'stopped',
   );
   const sql = (statement: string) => execute(harness.databaseUrl('eu'), statement);
-  await until(async () => (await sql('select from atoll.entity_index where built_to is null')).length === 2);
+  // As a process does that has begun to join. The trigger then counts the copied entities.
+  const definition = countedRatings.entityTypes.get('rating')!.indexes!.get('byTitle')!;
+  await sql(`
+    set local atoll.writes_totals = on;
+    insert into atoll.entity_index (type, hash, definition, has_totals, built_to)
+    values ('rating', '${hashOf(definition)}', '${indexIdentity(definition)}', true, null);
+    ${triggerSql('rating', [{ id: 1, definition }])}`);
   const blocker = new pg.Client({ connectionString: harness.databaseUrl('eu') });
   await blocker.connect();
   try {
