@@ -224,7 +224,7 @@ function summedFields(fields: Fields, names: readonly string[], path: string): r
     const field = indexedField(fields, name, 'totals', path);
     const type = scalarTypeOf(definitionOf(fields[name]?.policy.description).valueSchema)?.type;
     if (type === 'number' || type === 'integer') return field;
-    throw invalid(`'${name}' can have values that are no numbers; totals needs ${usable.totals}`, path);
+    throw invalid(`'${name}' can have values that are not numbers; totals needs ${usable.totals}`, path);
   });
 }
 

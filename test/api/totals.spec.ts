@@ -153,8 +153,8 @@ it('shows totals in the CLI', async () => {
 });
 
 it.each([
-  [{ totals: ['title'] }, 'no numbers'],
-  [{ totals: ['any'] }, 'no numbers'],
+  [{ totals: ['title'] }, 'not numbers'],
+  [{ totals: ['any'] }, 'not numbers'],
   [{ totals: ['body'] }, 'totals needs'],
   [{ totals: ['choice'] }, 'totals needs'],
   [{ totals: ['missing'] }, 'the fields are'],

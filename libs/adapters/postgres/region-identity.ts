@@ -228,12 +228,16 @@ export async function takeOverDatabase(
   return { deployment, region, actor, shards };
 }
 
+/** All statements that lock several shards must use this order, or they can deadlock. */
+export const lockShards = 'select from atoll.shard_owner order by shard for update';
+
 /** The database has another actor, which has to join in all shards. */
 async function joinAgain(
   client: ClientBase,
   actor: Actor,
   replacementRecords: Readonly<Record<string, ReplacementRecord>>,
 ): Promise<void> {
+  await client.query(lockShards);
   await client.query(
     `update atoll.shard_owner set owner = '', owner_address = '', owner_epoch = owner_epoch + 1,
        lease_until = '-infinity', last_seq = 0,

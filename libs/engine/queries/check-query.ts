@@ -180,7 +180,7 @@ function checkTotals({ totals }: IndexDefinition, query: EntityQuery): void {
     throw invalid(
       'invalid_request',
       `/${narrowing}`,
-      `A total covers all entities of its key, so it takes no ${narrowing}. Put the field into \`by\` of the index, for a time as its day or month.`,
+      `A total covers all entities of its key, so it takes no ${narrowing}. Put the field into \`by\` of another index. For a period, add a field with the day or the month.`,
     );
 }
 

@@ -56,7 +56,11 @@ export class IndexBuilder {
   }
 
   start(): void {
-    const cleanUp = () => this.context.jobFailures.attempt('index cleanup', () => this.removeUnused());
+    const cleanUp = () =>
+      this.context.jobFailures.attempt('index cleanup', async () => {
+        await this.removeUnused();
+        await this.findAbandonedRecounts();
+      });
     this.background.repeat(this.context.clock, declareIntervalMillis, cleanUp, this.wakeCleanup);
     this.background.add(this.build(), this.wake);
   }
@@ -83,8 +87,9 @@ export class IndexBuilder {
    * and it is built again.
    */
   noteNotReady(index: IndexDefinition, progress: IndexProgress): void {
-    if (this.progressOf(index).isReady) this.wake.notify();
+    if (!this.progressOf(index).isReady) return;
     this.progress.set(indexIdentity(index), progress);
+    this.wake.notify();
   }
 
   /** A process of protocol version 2 does not know totals, and would write a trigger without them. */
@@ -176,6 +181,14 @@ export class IndexBuilder {
     if (this.declared.length > 0) await log.indexes.declareIndexes(this.definitions());
     while (!this.background.isStopping && (await log.indexes.removeUnusedIndexes(unusedIndexMillis)))
       await this.background.sleep(clock, stepPauseMillis);
+  }
+
+  /** The process that began a recount may have stopped. */
+  private async findAbandonedRecounts(): Promise<void> {
+    for (const index of this.definitions().filter((one) => one.totals && this.progressOf(one).isReady)) {
+      const progress = await this.context.log.indexes.buildIndex(index);
+      if (!progress.isReady) this.noteNotReady(index, progress);
+    }
   }
 
   /** The indexes that may be stored now. */

@@ -5,7 +5,7 @@ import type { BootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress
 import { LogUnavailable, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapStep, BootstrapTarget } from '@atoll/engine/ports/region-database.js';
 import { lockCatalog, readCatalog, storeEntry } from '../catalog.js';
-import { takeOverDatabase } from '../region-identity.js';
+import { lockShards, takeOverDatabase } from '../region-identity.js';
 import { readServerIdentity } from '../requirements/server-identity.js';
 import { copiedTables, compactedEvents, unpackRows, type CopiedTable } from './copied-tables.js';
 
@@ -35,7 +35,7 @@ export class PostgresBootstrapTarget implements BootstrapTarget {
   begin(progress: BootstrapProgress): Promise<boolean> {
     return this.connect(async (client) => {
       await client.query('select from atoll.region_identity for update');
-      await client.query('select from atoll.shard_owner order by shard for update');
+      await client.query(lockShards);
       const { rowCount } = await client.query(
         `insert into atoll.bootstrap_progress (progress) select $2::json from atoll.region_identity
          where actor = $1 and not exists (select from atoll.cursor where stored > 0) on conflict do nothing`,
@@ -79,6 +79,7 @@ export class PostgresBootstrapTarget implements BootstrapTarget {
         steps,
       ]);
       if (rowCount === 0) return false;
+      await client.query(lockShards);
       const own = await readCatalog(client);
       for (const table of (await copiedTables(client)).filter(({ name }) => storedLast.has(name))) {
         await client.query(`delete from ${table.sqlName}`);
@@ -141,7 +142,7 @@ async function storeRows(client: ClientBase, step: number, page: string): Promis
   const table = (await copiedTables(client)).find((one) => one.name === name);
   if (!table) throw new LogUnavailable(`the source sent the table '${name}', which is not copied`);
   // Entities change totals, and so does the build of an index. Without the lock, the two could deadlock.
-  if (name === 'entity') await client.query('select from atoll.shard_owner order by shard for update');
+  if (name === 'entity') await client.query(lockShards);
   if (storedLast.has(name))
     await client.query('insert into atoll.bootstrap_page (step, table_name, rows) values ($1, $2, $3)', [
       step,

@@ -135,6 +135,16 @@ const stepMillis = 10;
 const countedPagesMax = 2_000;
 
 /**
+ * A step can change the totals of any shard, so it locks all shards, in the order in which commits do. The
+ * pause leaves commits half of the time, however many processes take steps. The timeout keeps one blocked
+ * shard from blocking the others for long.
+ */
+const lockAllShards = `
+  perform pg_sleep(${stepMillis / 1_000});
+  set local lock_timeout = 250;
+  perform from atoll.shard_owner order by shard for update;`;
+
+/**
  * One step of a build: adds the entries of the next entities in id order, and stores the progress. It does
  * nothing while another process does a step. It is a single statement, so a process that pauses holds no
  * lock.
@@ -143,8 +153,6 @@ const countedPagesMax = 2_000;
  * step waits only for its first row, and ends at any other locked one: a commit locks rows in any order, so
  * waiting could deadlock. A deleted entity needs no lock: it has no keys, and the trigger adds all of them if
  * a commit creates it again.
- *
- * A step can change the totals of any shard, so it first locks all shards, in the order in which commits do.
  *
  * @param hash that of the row in `entity_index`
  */
@@ -172,7 +180,7 @@ export function buildStepSql(index: IndexDefinition, hash = hashOf(index)): stri
         select count(*) * 100 / percent into build.total
         from atoll.entity tablesample system (percent) where type = build.type and value is not null;
       end if;
-      ${amounts ? 'perform from atoll.shard_owner order by shard for update;' : ''}
+      ${amounts ? lockAllShards : ''}
       <<step>> begin
         for entity_id, entity_shard in
           select id, shard from atoll.entity where is_live and type || '' = build.type and id > build.built_to order by id

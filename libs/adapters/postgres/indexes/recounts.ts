@@ -34,6 +34,11 @@ export const requestRecount: Statement = {
 };
 
 /** Call it before locking a shard, because a step of a build locks its index first. */
+export async function lockTotals(client: ClientBase, type: string): Promise<void> {
+  await client.query(indexesWithTotals, [type]);
+}
+
+/** Call `lockTotals` first. */
 export async function doubtTotals(client: ClientBase, type: string): Promise<void> {
   await client.query(
     `update atoll.entity_index set has_doubtful_totals = true, recount = 'due' where id = any (array(${indexesWithTotals}))`,

@@ -7,6 +7,7 @@ import { build, indexedCart, removeIndexes } from '@atoll/test/contracts/event-l
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { seededRandom } from '@atoll/test/test-seed.js';
 import { totalOf } from '../../memory/stores/total-of.js';
+import { lockNotAvailable } from '../failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 import { triggerSql } from './index-sql.js';
 
@@ -141,4 +142,23 @@ test('reads no total after an earlier build has written the trigger, until it ha
   expect((await log.indexes.queryIndex({ ...query, limit: 1 })).kind).toBe('page');
   await build(log, index);
   expect(await totals()).toEqual(totalsOf(stored));
+});
+
+test('gives up a step that waits for one shard, and so frees the others', async () => {
+  await commit(new Map([[0, { shop: 'a', price: 1 }]]));
+  await log.indexes.declareIndexes([index]);
+  const holder = await pool.connect();
+  await holder.query('begin; select from atoll.shard_owner where shard = 5 for update');
+  const failure = await log.indexes.buildIndex(index).catch((error: Error) => error.cause);
+  await holder.query('rollback');
+  holder.release();
+  expect(failure).toMatchObject({ code: lockNotAvailable });
+});
+
+test('keeps reading totals after a repair that was rejected', async () => {
+  await build(log, index);
+  const repair = { entity: { type: 'cart', id: '1' }, shard: 1, fence: { ownerEpoch: 99, batch: 0 } };
+  const empty = { row: undefined, baseSnapshot: undefined, baseSnapshotBefore: undefined };
+  expect(await log.verification.replaceEntity({ ...repair, ...empty })).toBe(false);
+  expect(await totals()).toEqual(totalsOf(new Map()));
 });

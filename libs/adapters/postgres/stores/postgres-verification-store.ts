@@ -6,7 +6,7 @@ import type { EntityReplacement, VerificationStore } from '@atoll/engine/ports/s
 import { presentState, presentValue, stateBytes } from '../entity-columns.js';
 import { bodyCells } from '../event-columns.js';
 import { sqlStateOf } from '../failures.js';
-import { doubtTotals } from '../indexes/recounts.js';
+import { doubtTotals, lockTotals } from '../indexes/recounts.js';
 import { writeTextArray } from '../protocol/binary-array.js';
 import type { Statement, ParameterWriter } from '../protocol/binary-query.js';
 import type { StoreContext } from './store-context.js';
@@ -181,7 +181,7 @@ export class PostgresVerificationStore implements VerificationStore {
     const key = [entity.type, entity.id];
     const isOfEntity = 'entity_type = $1 and entity_id = $2';
     return this.context.reads.transaction(async (client) => {
-      await doubtTotals(client, entity.type);
+      await lockTotals(client, entity.type);
       const owned = await client.query(
         'select from atoll.shard_owner where shard = $1::int2 and owner_epoch = $2::int8 and batch = $3::int8 for share',
         [shard, fence.ownerEpoch, fence.batch],
@@ -192,6 +192,7 @@ export class PostgresVerificationStore implements VerificationStore {
       );
       if (owned.rowCount === 0 || baseSnapshots.rows[0]?.state.toString() !== baseSnapshotBefore)
         return false;
+      await doubtTotals(client, entity.type);
       if (baseSnapshot)
         await client.query(
           `insert into atoll.base_snapshot (entity_type, entity_id, shard, events, state) values ($1, $2, $3, $4, $5)

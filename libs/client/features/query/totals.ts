@@ -13,8 +13,8 @@ import { sendQuery } from './queries.js';
 export interface Total<Field extends string = string> {
   readonly count: number;
   /**
-   * The sum of each field in `totals`. Decimals are added exactly, and the sum is rounded once. An entity
-   * without a value adds the default of the field, or 0.
+   * The sum of each field in `totals`. Decimals are added exactly, and the sum is rounded once, so a sum
+   * beyond 2^53 loses digits. An entity without a value adds the default of the field, or 0.
    */
   readonly sums: Readonly<Record<Field, number>>;
   /** Only if the region may be missing writes that the session has seen, as after a failover. */
@@ -33,7 +33,7 @@ export type TotalOfEach<E, I, Lists> = readonly (Total<SummedFields<E, I>> & {
   readonly value: IndexWhere<E, I>[keyof Lists & keyof IndexWhere<E, I>];
 })[];
 
-/** The region explains why it rejects the last two. */
+/** The region explains why it rejects `range` and `filter`. */
 const keyNames = ['where', 'in', 'range', 'filter'] as const;
 
 export type AnyTotalsQuery = TotalsOptions & Pick<api.EntityQuery, (typeof keyNames)[number]>;
