@@ -18,6 +18,7 @@ import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
 import { addConsoleCommand } from './console/console-command.js';
 import { addDrillCommands } from './drill/drill-commands.js';
+import { addEraseAllCommand } from './erasure/erase-all-command.js';
 import { addEraseCommand } from './erasure/erase-command.js';
 import { addEventCommands } from './events/event-commands.js';
 import { addInitCommand } from './init/init-command.js';
@@ -91,6 +92,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
   addEntityCommands(cli, invocation);
   addTransferCommands(cli, invocation);
   addEraseCommand(cli, invocation);
+  addEraseAllCommand(cli, invocation);
   addEventCommands(cli, invocation);
   addQueryCommand(cli, invocation);
   addConflictCommands(cli, invocation);

@@ -3,6 +3,7 @@ import type { EntityType, EntityTypes, Field } from '@atoll/core/entity/entity-t
 import { fieldKeyLengthMax } from '@atoll/core/events/event.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { defineEvents } from './events.js';
+import { lifetimeOf } from './lifetime.js';
 import { SchemaError } from './schema-error.js';
 import { entity, type EntityOptions, type EntitySchema } from './entity.js';
 import type { Fields, FieldSchema } from './field.js';
@@ -93,7 +94,7 @@ function entityType(name: string, schema: EntitySchema): EntityType {
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
     ...(historyDays !== undefined && { historyDays }),
-    ...(schema.expires && { expires: true }),
+    ...lifetimeOf(schema),
     ...(indexes.size > 0 && { indexes }),
     ...(events.size > 0 && { events }),
     ...(publish && { publish }),

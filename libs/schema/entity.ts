@@ -5,6 +5,7 @@ import { readPublish, type Events } from './events.js';
 import { SchemaError } from './schema-error.js';
 import { hasPolicy, type Fields, type OperationOf, type ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
+import { lifetimeOf, type Expires } from './lifetime.js';
 import { checkUniqueFields, type UniqueFields } from './unique-fields.js';
 import type { RequiredNames } from './writes.js';
 import type { DeleteRule } from '@atoll/core/events/event.js';
@@ -70,11 +71,23 @@ export interface EntityOptions<
    */
   readonly historyDays?: number;
   /**
-   * A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later, but not
-   * while a region is away. It frees the space of a deleted entity after another `historyDays`. Declare it in
-   * all regions. Default: false.
+   * A TTL (time to live), which needs `historyDays`, and implies `purge` (`docs/operating/retention.md`).
+   * Declare it in all regions. Nothing is deleted while a region is away. Default: false.
+   *
+   * A duration, such as `'12h'` or `'90d'`, deletes an entity at least that long after its last write. It
+   * must be at least `'1h'`, and `true` stands for `historyDays`. The entity is readable until the delete,
+   * which comes up to an hour and a quarter of the duration later, and at most about a day.
+   *
+   * `{ at: 'endsAt' }` names a `maxRegister` with a deadline, in milliseconds since 1970. From then on,
+   * `read`, `readMany` and `include` do not find the entity, and `create` and `update` fail with
+   * `precondition_failed`, until it is deleted. A write that creates the entity must set the time. The type
+   * must be eventual and `delete-wins`, and have no bounded counter.
    */
-  readonly expires?: boolean;
+  readonly expires?: false | Expires<NoInfer<keyof F & string>>;
+  /**
+   * Frees the space of a deleted entity after `historyDays`, which it needs. Default: only with `expires`.
+   */
+  readonly purge?: boolean;
   /**
    * The events that a write can carry, each with the value schema of its data, such as
    * `{ OrderPlaced: z.object({ total: z.int() }) }`.
@@ -107,7 +120,8 @@ export interface EntitySchema<
   readonly partitionBy?: PartitionRule;
   readonly unique?: UniqueFields;
   readonly historyDays?: number;
-  readonly expires?: true;
+  readonly expires?: Expires;
+  readonly purge?: true;
   readonly events: V;
   readonly publish?: { readonly fields: readonly P[]; readonly valueBytesMax: number };
 }
@@ -140,6 +154,7 @@ const optionNames: readonly (keyof EntityOptions<Fields>)[] = [
   'unique',
   'historyDays',
   'expires',
+  'purge',
   'events',
   'publish',
   'schemaVersion',
@@ -200,9 +215,8 @@ export function entity<
     );
   }
   if (historyDays !== undefined) checkHistoryDays(historyDays);
-  const { expires = false } = options;
-  if (typeof expires !== 'boolean' || (expires && historyDays === undefined))
-    throw new SchemaError('invalid_options', 'expires must be true or false, and true needs historyDays');
+  const { expires, purge } = options;
+  lifetimeOf({ fields, onDelete, consistency, historyDays, expires, purge });
   if (partitionBy !== undefined && !isSeparator(partitionBy.idBefore)) {
     throw new SchemaError(
       'invalid_options',
@@ -221,6 +235,7 @@ export function entity<
     ...(unique && { unique }),
     ...(historyDays !== undefined && { historyDays }),
     ...(expires && { expires }),
+    ...(purge && { purge }),
     events,
     ...(publish && { publish }),
   };

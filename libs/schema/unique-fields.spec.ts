@@ -40,6 +40,7 @@ it.each<[string, object, object?]>([
   ['is not strong', {}, { consistency: 'eventual' }],
   ['needs the same partitionBy', {}, { partitionBy: { idBefore: '/' } }],
   ['expires', {}, { historyDays: 7, expires: true }],
+  ['expires', {}, { historyDays: 7, expires: '90d' }],
   ["needs the string field 'owner'", {}, { fields: { user: string() } }],
   ["needs the string field 'owner'", {}, { fields: { owner: string({ default: 'a' }) } }],
   ["requires the field 'at'", {}, { fields: { owner: string(), at: string({ required: true }) } }],

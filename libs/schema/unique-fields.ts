@@ -18,7 +18,7 @@ interface Declared {
   readonly consistency: string;
   readonly partitionBy?: { readonly idBefore: string } | undefined;
   readonly unique?: UniqueFields;
-  readonly expires?: true;
+  readonly expires?: unknown;
 }
 
 const example = "unique: { fields: ['email'], claims: 'claim' }";

@@ -61,6 +61,7 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
       ? (region, type) => readPublicTopic(brokers[region] ?? [], type, settings.deployment)
       : attachMemoryRegions(stack).published,
     writes: stack.descriptor.hasServers ? undefined : attachMemoryRegions(stack),
+    age: stack.descriptor.hasServers ? undefined : attachMemoryRegions(stack).age,
     controls: {
       ...faults,
       ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),

@@ -87,6 +87,8 @@ export interface StartedRegions {
   readonly controls: Regions;
   /** Only regions in memory have it. */
   readonly writes?: WriteControls | undefined;
+  /** Only regions in memory have it. */
+  readonly age?: ((hours: number) => Promise<void>) | undefined;
   /** Ends all faults, and starts the regions again with the same addresses, new keys and no data. */
   readonly reset: () => Promise<void>;
   /** The records that the public topic of a type has now. */

@@ -3,6 +3,8 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Permission, Role } from '@atoll/api/operations/definition.js';
 import type { AtollOptions, PublishedEvent } from '@atoll/client';
+import { historyDaysMax } from '@atoll/core/entity/entity-type.js';
+import { hoursOf } from '@atoll/core/entity/lifetime.js';
 import { awaitHealth, awaitHeartbeats, awaitSilence } from './await-health.js';
 import { awaitOutbox } from './await-outbox.js';
 import { checkRetries, RetryCheckFailed, type RetryCheck } from './check-retries.js';
@@ -116,6 +118,12 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
    * takes as long as a start.
    */
   reset(): Promise<void>;
+  /**
+   * Makes all stored writes this much older, such as `'90d'` or `'2h'`, and deletes the entities that have
+   * then expired, in all regions. Calls add up, each in whole hours. It moves no clock, so to test a
+   * deadline, set a near one. Needs regions in memory, which must all run and be connected.
+   */
+  age(duration: `${number}${'h' | 'd'}`): Promise<void>;
   /**
    * Checks that a request is safe to repeat. It runs the request twice without a fault. Then, for each write,
    * it stores that write without a response, fails all later ones, and retries the request. If there were
@@ -251,6 +259,17 @@ export async function connectStarted<S, Region extends string>(
       return (await started.readTopic(region, type)) as never;
     },
     reset,
+    async age(duration) {
+      const hours = hoursOf(duration) ?? NaN;
+      if (!Number.isInteger(hours) || hours > 24 * historyDaysMax)
+        throw new TypeError(
+          `age: expected whole hours or days, such as '2h' or '90d', got ${String(duration)}`,
+        );
+      if (!started.age)
+        throw new Error('age needs regions in memory: start them with `servers: false`, and without `image`');
+      await started.age(hours);
+      await atoll.converged();
+    },
     async checkRetries(check) {
       const [region] = regionClients;
       const { writes } = started;

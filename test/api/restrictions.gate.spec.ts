@@ -162,8 +162,8 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     read,
     readMany: read,
     readAt: { ...read, at: rejected, before: optional },
-    list: { ...read, ...page },
-    listAll: { ...read, pageSize: optional },
+    list: { ...read, ...page, prefix: rejected },
+    listAll: { ...read, pageSize: optional, prefix: rejected },
     query: { ...read, ...page, ...selection, ...filter, offset: optional, count: restrictsNothing },
     queryAll: { ...read, ...selection, ...filter, pageSize: optional },
     totals: { ...level, where: rejected, 'where.owner': emptyKey, in: optional },
@@ -175,6 +175,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     update,
     change: update,
     delete: remove,
+    eraseAll: { prefix: rejected, reason: rejected, dryRun: optional },
     restore: { ...write, basedOn: rejected, region: { ...optional, null: 'default' } },
   } as const satisfies { [Name in keyof Api]: TableOf<Api[Name]> };
 
@@ -200,6 +201,7 @@ describe('an empty option of the client', { timeout: 60_000 }, () => {
     update: onDraft((api, id, options) => api.update(id, { owner: id }, options)),
     change: onDraft((api, id, options) => api.change(id, { field: 'owner', op: 'set', value: id }, options)),
     delete: onDraft((api, id, options) => api.delete(id, options)),
+    eraseAll: (options) => orders().eraseAll({ prefix: 'nobody:', reason: 'ticket 17', ...options }),
     restore: onDraft(async (api, id, options) => {
       const { version } = await api.create(id, { owner: 'first' });
       for (const owner of ['ada', 'bob']) await api.update(id, { owner }, { basedOn: { version } });
@@ -337,7 +339,10 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
       (body) => ({ path: type, body: { ids: ['ada'], ...body } }),
     ],
     GetHistory: [page, (query) => ({ path: one, query })],
-    ListEntities: [{ ...page, select, ...all('removed', 'deleted') }, (query) => ({ path: type, query })],
+    ListEntities: [
+      { ...page, select, ...all('prefix', 'removed', 'deleted') },
+      (query) => ({ path: type, query }),
+    ],
     ListChangedEntities: [
       { ...page, ...all('until', 'caller', 'id') },
       (body) => ({ path: type, body: { since: future, ...body } }),
@@ -389,6 +394,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     RevokeEscrow: all('after', 'dryRun'),
     Repair: { ...all('entity', 'from', 'dryRun'), ...none('events') },
     EraseEntity: all('dryRun'),
+    EraseAll: all('after', 'dryRun'),
   };
 
   async function bodyOf(sending: ReturnType<typeof sendOverHttp>): Promise<unknown> {

@@ -274,6 +274,7 @@ describe('the keys under which fields are stored', () => {
     IsLive: [{}],
     IsReady: [{}],
     DeleteEntity: [{ path: order('street') }],
+    EraseAll: [{ body: { ...type, prefix: 'nobody:', reason: 'request', ...apply } }],
     EraseEntity: [{ body: { ...order('deleted'), reason: 'request', ...apply } }],
     GetErasures: [{ query: order('deleted') }],
   });

@@ -61,6 +61,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-3c/api.json.gz': '9c6a5c182e9ec714d26bf19a757d05e8f72e543922ce0f88adfa839b51f5998e',
   'protocol-3c/http-api.json.gz': '270b33f33442dbd76486750cb528655153a9dea3dd470b1677dcfa0cb861b948',
   'protocol-3c/migrations.json': '62ee80b9fec396f3fe34b1da54162b8ff9fd7c9f87f56077d08d2a2da34f3f68',
+  'protocol-3d/api.json.gz': 'f4ecb2f7e72840d8b95833dbee47f9af638a29222d383e508098677a6505c8b1',
+  'protocol-3d/http-api.json.gz': 'cb21c8183a7a15e755964226c45f52aca157a9070824289492580536869cb38f',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

@@ -49,6 +49,13 @@ export default defineAtoll({
     }),
     archive: entity({ fields, onDelete: 'delete-wins', historyDays: 7 }),
     visit: entity({ fields: { likes: counter() }, historyDays: 7, expires: true }),
+    login: entity({
+      fields: { endsAt: maxRegister() },
+      historyDays: 7,
+      expires: { at: 'endsAt' },
+      onDelete: 'delete-wins',
+    }),
+    viewing: entity({ fields: { likes: counter() }, historyDays: 7, expires: '90d' }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
     shift: entity({
       fields: { likes: counter(), at: lastWriterWins(z.iso.datetime({ offset: true })) },

@@ -93,6 +93,15 @@ async function findWrongSums(
   return failures;
 }
 
+/** Only the schema of the new build has this type. The earlier build must store its events too. */
+async function endLogin(admin: RegionClient): Promise<void> {
+  const login = { type: 'login', id: 'ada:1' };
+  const operations = [{ field: 'endsAt', op: 'raise', value: Date.now() - 3_600_000 }];
+  await admin.change(login, { operations }, { mutationId: randomUUID() });
+  assert.equal((await admin.read(login)).value, null);
+  assert.equal((await admin.list('login', {})).entities.length, 1);
+}
+
 const totalQuery = { index: 'all', totals: true, limit: 1_000 };
 
 async function expectNoTotals(admin: RegionClient): Promise<void> {
@@ -181,6 +190,7 @@ async function upgradeFrom(
       'the requests are retried after the rollback': () => retries.retry(),
       ...Object.fromEntries(others.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)])),
       'a retry with a random id fails before the switch': () => retries.checkSubstitute('us'),
+      'a login ends before the switch, and is not deleted': () => endLogin(admins[0]!),
       'the new totals wait for the switch': () => expectNoTotals(admins[0]!),
       async [`the switch is rejected because of ${last}`]() {
         assert.deepEqual(await unfinished(), ['upgrade']);
@@ -204,6 +214,14 @@ async function upgradeFrom(
       [`${last} is upgraded`]: replace(last, regionProgram),
       'the requests are retried after the switch': () => retries.retry(),
       'the saves are retried after the switch, with new ones': () => retries.saveTexts(admins),
+      async 'the login is deleted, and then erased by its prefix'() {
+        await until(async () => (await admins[1]!.list('login', {})).entities.length === 0, {
+          millisMax: 2 * patienceMillis,
+          pollMillis: 1_000,
+        });
+        const body = { type: 'login', prefix: 'ada:', reason: 'test', dryRun: false };
+        assert.equal((await admins[1]!.request('POST /v1/admin/erase-all', { body })).erased, 1);
+      },
     },
     expect: {
       failedRequests: 0,

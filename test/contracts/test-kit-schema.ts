@@ -5,6 +5,7 @@ export default defineAtoll({
   entities: {
     cart: entity({ fields: { views: counter() } }),
     stock: entity({ fields: { name: lastWriterWins() } }),
+    visit: entity({ fields: { views: counter() }, historyDays: 7, expires: '90d' }),
     order: entity({
       consistency: 'strong',
       fields: { status: lastWriterWins(z.string()) },

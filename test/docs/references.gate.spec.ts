@@ -57,7 +57,7 @@ const schema: Reference = {
     RegisterWrites SchemaErrorCode ServerTime SetOperation SetTime SetUpdate SetValue SortedKeys
     StandardSchema SummedFields TotalsIndexName ValueOf
   `),
-  omitted: wordsOf('DeleteRule InputOf Json OutputOf PartitionRule'),
+  omitted: wordsOf('DeleteRule Expires InputOf Json OutputOf PartitionRule'),
 };
 
 const client: Reference = {
@@ -111,8 +111,9 @@ const client: Reference = {
         'libs/client/features/query/include.ts': ['Include', 'Included'],
         'libs/client/features/query/queries.ts': ['QueryOptions', 'QueryPage'],
         'libs/client/features/query/totals.ts': ['Total'],
+        'libs/client/features/erase-all.ts': ['EraseAllOptions'],
         'libs/client/features/query/followed-query.ts': ['LiveList'],
-        'libs/client/face/entities.ts': ['PageSize', 'FollowOptions', 'Changed'],
+        'libs/client/face/entities.ts': ['IdPrefix', 'PageSize', 'FollowOptions', 'Changed'],
       },
     },
     {

@@ -12,7 +12,7 @@ import {
   type HarmfulChange,
 } from '../schema/compare-snapshots.js';
 import { readSnapshot, snapshotPathIn, writeSnapshot } from '../schema/snapshot-file.js';
-import { snapshotOf, type Snapshot, type TypeSnapshot } from '../schema/snapshot.js';
+import { withRetention, snapshotOf, type Snapshot, type TypeSnapshot } from '../schema/snapshot.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 
@@ -62,22 +62,18 @@ export class DevSnapshot {
   }
 
   /**
-   * Checks and keeps only `expires` and `historyDays`. Call it before the regions start, because they then
-   * delete data.
+   * Checks and keeps only `expires`, `purge` and `historyDays`. Call it before the regions start, because
+   * they then delete data.
    *
    * @throws CommandFailed unless all harmful changes are accepted
    */
   async checkRetention(types: readonly EntityType[], signal: AbortSignal): Promise<void> {
     const next = { ...this.snapshot };
-    const changes = types.flatMap(({ name, historyDays, expires }) => {
+    const changes = types.flatMap((declared) => {
+      const { name } = declared;
       const was = propertyOf(this.snapshot, name);
       if (was === undefined) return [];
-      const { historyDays: _days, expires: _expires, ...others } = was;
-      const is = {
-        ...others,
-        ...(historyDays !== undefined && { historyDays }),
-        ...(expires && { expires }),
-      };
+      const is = withRetention(was, declared);
       next[name] = is;
       const onlyOptions = (type: TypeSnapshot): Snapshot => ({ [name]: { ...type, fields: {}, events: {} } });
       return compareSnapshots(onlyOptions(was), onlyOptions(is)).changes;

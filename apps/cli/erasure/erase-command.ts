@@ -33,7 +33,7 @@ interface RegionErasures {
   readonly error?: string;
 }
 
-const remainsNote =
+export const remainsNote =
   'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/operating/erasure.md';
 
 export function addEraseCommand(cli: Command, invocation: Invocation): void {

@@ -73,6 +73,13 @@ describe('a safe change', () => {
     ['a status between two ranks', statuses('a', 'c'), ranked({ a: 0, b: 0.5, c: 1 })],
     ['a longer history', cart({ historyDays: 7 }), cart({ historyDays: 8 }), cart()],
     ['no more expiry', cart({ historyDays: 7, expires: true }), cart({ historyDays: 7 })],
+    [
+      'a longer lifetime',
+      cart({ historyDays: 7, expires: '2h' }),
+      cart({ historyDays: 7, expires: true }),
+      cart({ historyDays: 7, expires: '90d' }),
+      cart({ historyDays: 7, purge: true }),
+    ],
     ['a description', value(text), value(text.describe('A name'))],
     ['a wider type', object({ a: int }), object({ a: z.number() })],
     ['a wider enum', value(z.enum(['a', 'b'])), value(z.enum(['c', 'b', 'a']))],
@@ -182,6 +189,24 @@ describe('a change that needs --accept', () => {
       /7 days are deleted.*right after the deploy.*Export/,
       cart({ historyDays: 7 }),
       cart({ historyDays: 7, expires: true }),
+    ],
+    [
+      'cart now expires after 30 days instead of 90 days',
+      /30 days are deleted/,
+      cart({ historyDays: 7, expires: '90d' }),
+      cart({ historyDays: 7, expires: '30d' }),
+    ],
+    [
+      'cart now expires after 7 days instead of 90 days',
+      /7 days are deleted/,
+      cart({ historyDays: 7, expires: '90d' }),
+      cart({ historyDays: 7, expires: true }),
+    ],
+    [
+      'cart is now purged',
+      /no longer be restored/,
+      cart({ historyDays: 7 }),
+      cart({ historyDays: 7, purge: true }),
     ],
     [
       'cart changes historyDays from none to 7',

@@ -117,12 +117,7 @@ function compareType(was: TypeSnapshot, is: TypeSnapshot, report: Report): TypeS
         : 'Declare a new type, and copy the entities',
     );
   }
-  if (is.expires && !was.expires)
-    report.needsAccept(
-      ' now expires',
-      `Stored entities without a change for ${is.historyDays} days are deleted, beginning right after the deploy`,
-      'Export those that you need first',
-    );
+  compareLifetimes(was, is, report);
   if ((is.historyDays ?? Infinity) < (was.historyDays ?? Infinity))
     report.needsAccept(
       changed('historyDays'),
@@ -175,6 +170,39 @@ function compareForReaders(was: TypeSnapshot, is: TypeSnapshot, report: Report):
         'Declare an index with a new name',
       );
   }
+}
+
+function compareLifetimes(was: TypeSnapshot, is: TypeSnapshot, report: Report): void {
+  const hoursOf = ({ expires, historyDays = Infinity, lifetimeHours = Infinity }: TypeSnapshot): number =>
+    expires ? 24 * historyDays : lifetimeHours;
+  const isPurged = (type: TypeSnapshot): boolean =>
+    Boolean(type.purge ?? type.deadlineField ?? hoursOf(type) < Infinity);
+  const describe = (hours: number): string => (hours % 24 === 0 ? `${hours / 24} days` : `${hours} hours`);
+  const deleting = (change: string, which: string): void =>
+    report.needsAccept(
+      change,
+      `${which}, beginning right after the deploy`,
+      'Export those that you need first',
+    );
+  const [before, after] = [hoursOf(was), hoursOf(is)];
+  // With `expires: true` in both, the change of `historyDays` has its own report.
+  if (after < before && !(was.expires && is.expires))
+    deleting(
+      before === Infinity
+        ? ' now expires'
+        : ` now expires after ${describe(after)} instead of ${describe(before)}`,
+      `Stored entities without a change for ${describe(after)} are deleted`,
+    );
+  else if (is.deadlineField !== undefined && is.deadlineField !== was.deadlineField)
+    deleting(
+      ` now expires at ${is.deadlineField}`,
+      'Stored entities without that time never end. Those with a past time, or with one in seconds, are hidden and deleted',
+    );
+  else if (isPurged(is) && !isPurged(was))
+    deleting(
+      ' is now purged',
+      `Entities that were deleted ${is.historyDays} days ago can no longer be restored`,
+    );
 }
 
 function compareQueriedField(name: string, was: FieldSnapshot, is: FieldSnapshot, report: Report): void {

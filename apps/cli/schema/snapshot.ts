@@ -21,6 +21,9 @@ export interface TypeSnapshot {
   readonly partitionBy?: JsonObject;
   readonly historyDays?: number;
   readonly expires?: true;
+  readonly lifetimeHours?: number;
+  readonly deadlineField?: string;
+  readonly purge?: true;
   /** The published fields. */
   readonly publish?: readonly string[];
   readonly fields: ByName<FieldSnapshot>;
@@ -73,15 +76,29 @@ export function snapshotOf(types: readonly EntityType[]): Snapshot {
   return Object.fromEntries(types.map((type) => [type.name, typeSnapshot(type)]));
 }
 
+const retentionNames = ['historyDays', 'expires', 'lifetimeHours', 'deadlineField', 'purge'] as const;
+type Retention = Pick<TypeSnapshot, (typeof retentionNames)[number]>;
+
+/** The options by which regions delete data. */
+function retentionOf(type: Retention): Retention {
+  return Object.fromEntries(
+    retentionNames.flatMap((name) => (type[name] === undefined ? [] : [[name, type[name]]])),
+  );
+}
+
+export function withRetention(type: TypeSnapshot, of: Retention): TypeSnapshot {
+  const others = Object.entries(type).filter(([name]) => !retentionNames.some((one) => one === name));
+  return { ...(Object.fromEntries(others) as unknown as TypeSnapshot), ...retentionOf(of) };
+}
+
 function typeSnapshot(type: EntityType): TypeSnapshot {
-  const { onDelete, consistency, partitionBy, historyDays, expires, publish, fields, events = [] } = type;
+  const { onDelete, consistency, partitionBy, publish, fields, events = [] } = type;
   const indexes = [...(type.indexes ?? [])].map(([name, index]) => [name, indexSnapshot(index)] as const);
   return {
     onDelete,
     consistency,
     ...(partitionBy && { partitionBy: { ...partitionBy } }),
-    ...(historyDays !== undefined && { historyDays }),
-    ...(expires && { expires }),
+    ...retentionOf(type),
     ...(publish && { publish: publish.fields.toSorted() }),
     fields: Object.fromEntries([...fields].map(([name, field]) => [name, fieldSnapshot(field)])),
     events: Object.fromEntries([...events].map(([name, schema]) => [name, valueSnapshot(schema)])),

@@ -158,7 +158,8 @@ export function changedEntity(
 export function notFound(outcome: ReadOutcome, session: string, absence?: string): OperatingError {
   const { entity, seen, quarantined, stalenessMillis: stalenessMs } = outcome;
   const unknown = `was never written${outcome.floor ? ', or was deleted and purged' : ''}, as far as this region knows.`;
-  const detail = seen.size === 0 ? unknown : 'is deleted, or nothing was added to it yet.';
+  const detail =
+    seen.size === 0 ? unknown : 'is deleted, has passed its deadline, or nothing was added to it yet.';
   return ordinaryOutcome('not_found', `${entity.type}/${entity.id} ${absence ?? detail}`, {
     seen: vectorObject(seen),
     version: encodeVersion(seen),

@@ -3,6 +3,7 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import { erasureStatement } from '@atoll/core/entity/erasure.js';
 import { EventHistory } from '@atoll/engine/reads/event-history.js';
 import { Reader } from '@atoll/engine/reads/reader.js';
+import { PrefixErasures } from '@atoll/engine/retention/prefix-erasures.js';
 import { CommandHandler } from '@atoll/engine/writes/command-handler.js';
 import { PermissionChecks } from '../access/permission-checks.js';
 import { hasPermission } from '../access/permissions.js';
@@ -16,6 +17,7 @@ import { AuditLog } from '../telemetry/audit-log.js';
 export class ErasureController {
   constructor(
     private readonly commands: CommandHandler,
+    private readonly prefixErasures: PrefixErasures,
     private readonly reader: Reader,
     private readonly history: EventHistory,
     private readonly identity: ProcessIdentity,
@@ -49,6 +51,21 @@ export class ErasureController {
           { maxWaitMillis },
         );
         return { body: { region, applied: true, exists, dot: formatDot(dot, shard) } };
+      },
+    );
+  }
+
+  @Operation('EraseAll')
+  eraseAll(@Valid() { request, body }: Call<'EraseAll'>): Promise<ResultOf<'EraseAll'>> {
+    const { maxWaitMillis, caller, user } = request;
+    const { type, prefix, reason, dryRun } = body;
+    const sender = { ...(caller && { caller: caller.name }), ...(user !== undefined && { user }) };
+    return this.audit.record(
+      request,
+      { action: 'EraseAll', target: { type, prefix, reason }, dryRun },
+      async () => {
+        const { erased, next = null } = await this.prefixErasures.step({ ...body, ...sender }, maxWaitMillis);
+        return { body: { region: this.identity.region, erased, next } };
       },
     );
   }

@@ -40,6 +40,7 @@ export interface MemoryProcessOptions {
 
 /** Stands for the process of one region: the engine and the API of production, on adapters in memory. */
 export interface MemoryProcess {
+  readonly expiry: Region['process']['expiry'];
   isReady(): Promise<boolean>;
   /** Like SIGKILL: connections break, no timer fires, and no message arrives any more. */
   kill(): Promise<void>;
@@ -98,6 +99,7 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };
     await listen(app, settings, new ReplicatorStrategy(replicator));
     return {
+      expiry: engine.process.expiry,
       isReady: () => app.get(ProcessHealth).isReady(),
       async kill() {
         killEngine();

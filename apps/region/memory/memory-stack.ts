@@ -28,6 +28,7 @@ import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js
 import { loadSchema } from '../config/load-schema.js';
 import { readSettings } from '../config/read-settings.js';
 import type { Settings } from '../config/settings.js';
+import { ageRegions } from './age-regions.js';
 import { startMemoryProcess, type MemoryProcess } from './memory-process.js';
 import { WriteWatcher } from './write-watcher.js';
 
@@ -77,6 +78,7 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
     reset: () => memory.reset(),
     restartWith: (schemaPath) => memory.restartWith(schemaPath),
     findUnreadable: (schemaPath) => memory.findUnreadable(schemaPath),
+    age: (hours) => memory.age(hours),
     published: async (region, type) => memory.published(region, type),
     watchWrites: async (toLose, later) => writes.start(toLose, later),
     stopWatching: async () => writes.stop(),
@@ -202,6 +204,23 @@ class MemoryProcesses {
     return [...this.deployment.regions.values()].flatMap(({ database }) =>
       database.findUnreadable(entityTypes),
     );
+  }
+
+  async age(hours: number): Promise<void> {
+    const { stack, link } = this.parts;
+    const regions = [...this.deployment.regions].flatMap(([region, { database }]) => {
+      const expiry = this.processes.get(region)?.expiry;
+      return expiry ? [{ database, expiry }] : [];
+    });
+    if (
+      regions.length < this.names.length ||
+      pairsOf(stack.descriptor).some(([from, to]) => link(from, to).isCut())
+    )
+      throw new DevStackError(
+        'bad_option',
+        'writes do not age while a region is away: heal and start all regions first',
+      );
+    await ageRegions(regions, hours);
   }
 
   published(region: string, type: string): readonly unknown[] {

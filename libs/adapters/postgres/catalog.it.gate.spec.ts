@@ -38,7 +38,9 @@ async function problemsOfDoctor(types: EntityTypes) {
 
 const fields = { note: lastWriterWins(z.string()), tags: addWinsSet() };
 
-function declared(options: Partial<Omit<EntityOptions<Fields>, 'publish' | 'unique'>> = {}): EntityTypes {
+function declared(
+  options: Partial<Omit<EntityOptions<Fields>, 'publish' | 'unique' | 'expires'>> = {},
+): EntityTypes {
   return defineAtoll({ entities: { cart: entity({ fields, ...options }) } }).entityTypes;
 }
 

@@ -148,6 +148,19 @@ const eraseRequest = z
   })
   .meta({ id: 'EraseRequest' });
 
+const eraseAllRequest = eraseRequest
+  .omit({ id: true })
+  .extend({
+    prefix: entityId
+      .refine(
+        (prefix) => !/[\p{L}\p{M}\p{N}]$/u.test(prefix),
+        'It must end with a separator, as "ada:" does. Otherwise "ada" would also erase "adam".',
+      )
+      .meta({ description: 'It must end with neither a letter nor a digit', example: 'ada:' }),
+    after: entityId.optional().meta({ description: '`next` of the step before, from any region' }),
+  })
+  .meta({ id: 'EraseAllRequest' });
+
 const revokeEscrowRequest = z
   .strictObject({
     from: z.string().min(1).max(64).meta({
@@ -344,6 +357,17 @@ const erasure = z
   })
   .meta({ id: 'Erasure' });
 
+const erasureStep = z
+  .strictObject({
+    region: z.string(),
+    erased: z.number().int().meta({ description: 'The entities that this step has erased, or would erase' }),
+    next: z.string().nullable().meta({
+      description:
+        'null at the end of a pass. Repeat passes until one erases nothing: then all regions have all erasures',
+    }),
+  })
+  .meta({ id: 'ErasureStep' });
+
 /**
  * The operations that control how the regions work together. All changes are audited, and dry runs by
  * default.
@@ -500,6 +524,26 @@ export const clusterOperations = {
       'mutation_reused',
       'mutation_expired',
       'not_caught_up',
+      'entity_quarantined',
+      'not_leader',
+      'no_majority',
+      'owner_moved',
+      'clock_out_of_bounds',
+    ],
+  },
+  EraseAll: {
+    route: 'POST /v1/admin/erase-all',
+    tag: 'admin',
+    summary: 'Erase the next entities whose ids begin with a prefix; a dry run unless `dryRun` is false',
+    role: 'admin',
+    permission: { suffices: 'erase', on: 'body' },
+    body: eraseAllRequest,
+    response: erasureStep,
+    headers: ['Atoll-Max-Wait', 'Atoll-User'],
+    errors: [
+      'unknown_type',
+      'not_caught_up',
+      'not_yet_stable',
       'entity_quarantined',
       'not_leader',
       'no_majority',

@@ -70,6 +70,7 @@ const flag = booleanParameter.default(false).meta({ type: 'boolean', default: fa
 const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
   limit,
+  prefix: entityId.optional().meta({ description: 'Only the ids that begin with it' }),
   select: selectParameter,
   removed: flag.meta({
     description: 'Adds `removed` to each entity. Also lists a type that the release does not declare',

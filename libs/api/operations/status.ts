@@ -102,7 +102,7 @@ const topology = z
     protocolVersion: z.number().int().optional().meta({
       description: 'The protocol version in which this region writes. A region of version 0.2 omits it',
     }),
-    hasExpiringTypes: z.boolean().optional().meta({ description: 'Whether a type has `expires`' }),
+    hasExpiringTypes: z.boolean().optional().meta({ description: 'Whether a type has `expires` or `purge`' }),
     regions: z.array(z.string()),
     shards: z.number().int(),
     owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),

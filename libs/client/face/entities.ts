@@ -47,6 +47,7 @@ import {
   type WrittenValue,
   type WrittenWith,
 } from '../session/changes.js';
+import { eraseAll, type EraseAllOptions } from '../features/erase-all.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from '../features/query/followed-query.js';
 import { checkedOptions, checkText, checkConditions } from '../base/check-arguments.js';
@@ -162,6 +163,14 @@ export interface Changed<E> {
 
 type NoIncludes = Record<never, never>;
 
+interface IdPrefix {
+  /**
+   * Only the ids that begin with it, such as `ada:`. An empty or `undefined` one fails with
+   * `invalid_request`.
+   */
+  readonly prefix?: string;
+}
+
 interface PageSize {
   /** Entities per request: 1 to 1,000; default 100. */
   readonly pageSize?: number;
@@ -195,7 +204,7 @@ export interface EntityApi<E, All = unknown> {
   ): Promise<Read<Selected<E, Names>>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
   list<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
-    options?: PageOptions & Select<Names> & Include<E, With>,
+    options?: PageOptions & IdPrefix & Select<Names> & Include<E, With>,
   ): Promise<EntityPage<Selected<E, Names>, Included<E, All, With>>>;
   /**
    * All entities that exist, in the order of their ids, for `for await`. It reads the next page when the loop
@@ -204,7 +213,7 @@ export interface EntityApi<E, All = unknown> {
    * @throws AtollError `not_caught_up` if the region is missing what the session has seen
    */
   listAll<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
-    options?: LocalReadOptions & PageSize & Select<Names> & Include<E, With>,
+    options?: LocalReadOptions & IdPrefix & PageSize & Select<Names> & Include<E, With>,
   ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
   /**
    * A page of the entities that an index finds. The next page can come from any region. With a `filter`, an
@@ -299,6 +308,15 @@ export interface EntityApi<E, All = unknown> {
    * Deletes the entity. Its history stays. `onDelete` of the type decides the effect of concurrent changes.
    */
   delete(id: string, options?: DeleteOptions<E>): Promise<Written>;
+  /**
+   * Erases each entity whose id begins with `prefix`, with its history (`docs/operating/erasure.md`). That
+   * includes deleted entities, unless their last write is an erasure. It resolves only when every region of
+   * the deployment has the erasures, and can be repeated after a failure. It needs the permission `erase`.
+   *
+   * @returns the number of entities that this call has erased. A lost response can make it lower
+   * @throws AtollError `not_converged` after the client's `timeoutMillis`, for example while a region is away
+   */
+  eraseAll(options: EraseAllOptions): Promise<number>;
   follow(...wholeType: [] | [id: undefined, options: FollowOptions]): AsyncIterableIterator<Changed<E>>;
   /**
    * Yields the changes of one entity or of the whole type, at least once each. It starts after what the
@@ -424,19 +442,27 @@ export class Entities<E> implements EntityApi<E> {
     return allEntities(options, (page) => this.list(page));
   }
 
-  private async readList(given: PageOptions & Select<readonly string[] | undefined>): Promise<EntityPage<E>> {
-    const { after, limit, select, ...options } = checkedPageOptions(given, ['select']);
+  private async readList(
+    given: PageOptions & IdPrefix & Select<readonly string[] | undefined>,
+  ): Promise<EntityPage<E>> {
+    const { after, limit, prefix, select, ...options } = checkedPageOptions(given, ['prefix', 'select']);
+    if ('prefix' in given) checkText('prefix', prefix);
     const { context, type } = this;
     const { result, source } = await readInSession(
       context,
       type,
       options,
       (region, call) =>
-        region.list(type, { after: after ?? undefined, limit, select: selectParameter(select) }, call),
+        region.list(
+          type,
+          { after: after ?? undefined, limit, prefix, select: selectParameter(select) },
+          call,
+        ),
       ({ entities }) => entities.map(({ id }) => id),
     );
     this.warnings?.noteList();
-    context.seenOf(type).noteList(after ?? undefined, result, select);
+    if (prefix === undefined) context.seenOf(type).noteList(after ?? undefined, result, select);
+    else context.seenOf(type).notePage(result, select);
     const entities = result.entities.map((entity) => readOf<E>(entity, source) as Found<E>);
     return { entities, next: result.next, ...source };
   }
@@ -510,6 +536,10 @@ export class Entities<E> implements EntityApi<E> {
 
   async delete(id: string, options: DeleteOptions<E> = {}): Promise<Written> {
     return this.write({ ...checkedOptions(options), type: this.type, id, delete: true });
+  }
+
+  eraseAll(options: EraseAllOptions): Promise<number> {
+    return eraseAll(this.context, this.type, options);
   }
 
   follow(

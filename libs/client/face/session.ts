@@ -252,7 +252,7 @@ export function sessionContextOf(session: object): SessionContext {
 /** `listAll` and `queryAll` get the spans of their pages. Feeds have no end, and get no span. */
 const entityCalls = [
   ...(['read', 'readMany', 'readAt', 'list', 'query', 'totals', 'history', 'conflicts'] as const),
-  ...(['create', 'update', 'change', 'delete', 'restore'] as const),
+  ...(['create', 'update', 'change', 'delete', 'restore', 'eraseAll'] as const),
 ];
 const uniqueCalls = ['create', 'update', 'delete', 'find'] as const;
 

@@ -37,8 +37,17 @@ export interface EntityType extends TypeOptions {
   readonly indexes?: ReadonlyMap<string, IndexDefinition>;
   /** How long this region keeps the events. Absent: for ever. */
   readonly historyDays?: number;
-  /** An entity without an event for `historyDays` is deleted. */
+  /**
+   * An entity without an event for `historyDays` is deleted. The next two are properties of their own,
+   * because version 0.2 would take any value here for `true`.
+   */
   readonly expires?: true;
+  /** In place of `expires`: an entity is deleted this long after its last write. */
+  readonly lifetimeHours?: number;
+  /** In place of `expires`: the name of the max-register with the end of the entity. See `lifetime.ts`. */
+  readonly deadlineField?: string;
+  /** Deleted entities are purged, even without one of the three above. */
+  readonly purge?: true;
   /** The value schemas of the type's domain events, by name. */
   readonly events?: ReadonlyMap<string, ValueSchema>;
   /** The options of publishing, if this region publishes the changes (PROTOCOL §19). */

@@ -59,6 +59,8 @@ export interface MemoryControls extends RegionControls, WriteControls {
   restartWith(schemaPath: string): Promise<void>;
   /** The changes by which the schema in this file cannot read stored events. */
   findUnreadable(schemaPath: string): Promise<readonly string[]>;
+  /** Makes all stored writes this much older, and deletes the entities that have then expired. */
+  age(hours: number): Promise<void>;
   /** The records of a type's public topic in a region, in the order of writing. */
   published(region: string, type: string): Promise<readonly unknown[]>;
 }
@@ -98,6 +100,7 @@ export function attachMemoryRegions(stack: RunningStack): MemoryControls {
     ...attachRegions(stack),
     restartWith: async (schemaPath) => void (await request('restartWith', schemaPath)),
     findUnreadable: async (schemaPath) => (await request('findUnreadable', schemaPath)) as string[],
+    age: async (hours) => void (await request('age', hours)),
     published: async (region, type) => (await request('published', region, type)) as unknown[],
     watchWrites: async (toLose, later = 'fail') =>
       void (await request('watchWrites', ...(toLose === undefined ? [] : [toLose, later]))),

@@ -244,6 +244,11 @@ export class TypeMover {
  */
 export function assertMayMove(type: EntityType, to: Consistency): void {
   if (to === type.consistency) return;
+  if (type.deadlineField !== undefined)
+    throw new OperatingError(
+      'level_not_available',
+      `${type.name} cannot be moved to ${to}, because it has a deadline`,
+    );
   const requiredField = findPromisedField(type);
   if (requiredField !== undefined)
     throw new OperatingError(

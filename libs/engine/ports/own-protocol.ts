@@ -12,6 +12,7 @@ export const ownProtocol: ProtocolRange = { version: 3, oldest: 2 };
  */
 export const awaitedCorrections: readonly string[] = [
   'concurrent saves of one line in a text count once, or have a conflict',
+  'a delete that met an edit is purged, and a duration, a deadline or `purge` frees its entities',
 ];
 
 export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {

@@ -29,6 +29,7 @@ import { buildQueries } from '../queries/build-queries.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
 import { buildRetention } from '../retention/build-retention.js';
+import { PrefixErasures } from '../retention/prefix-erasures.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { JobFailures } from '../runtime/job-failures.js';
 import { OwnCommands } from '../runtime/own-commands.js';
@@ -191,6 +192,10 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     consensus,
     reads,
     processRequests,
+  });
+  const prefixErasures = new PrefixErasures(context, {
+    ...verification.verificationParts,
+    commandHandler: writes.commandHandler,
   });
   // Components that were built earlier, such as expiry, write too. They got `ownCommands`, because the
   // handler exists only now.
@@ -413,8 +418,11 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     removalAdmin,
     protocolSwitch: lifecycle.protocolSwitch,
     verifications: verification.verificationRuns,
+    prefixErasures,
     repair,
     publish,
+    /** For the test kit. */
+    expiry: retention.expiry,
 
     // For other regions and peer processes
     handlers,

@@ -1,3 +1,4 @@
+import { isPurged } from '@atoll/core/entity/lifetime.js';
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { OutboxRelay } from '../outbox/outbox-relay.js';
@@ -97,7 +98,7 @@ export class StatusReader {
       ...status,
       operations: operations.map((operation) => withReportedWait(operation, status)),
       protocolVersion: this.context.protocol.range.oldest,
-      hasExpiringTypes: [...this.context.userTypes.values()].some(({ expires }) => expires),
+      hasExpiringTypes: [...this.context.userTypes.values()].some(isPurged),
       outbox: outbox instanceof Error ? null : outbox,
       problems: [...status.problems, ...drain],
     };

@@ -1,16 +1,17 @@
 /**
- * Frees the space of deleted entities of types with `expires`. `core/retention/floor.ts` has the idea. Each
- * round does this for the owned shards:
+ * Frees the space of deleted entities of types with `expires` or `purge`. `core/retention/floor.ts` has the
+ * idea. Each round does this for the owned shards:
  *
  * 1. It lists the tombstones from before the first closing record of a type. Commits list the later ones.
  * 2. It purges the closed tombstones of every type with a floor (the sweep).
- * 3. Once a day, it closes the tombstones of a type with `expires` that are older than its history.
+ * 3. Once a day, it closes the tombstones of such a type that are older than its history.
  *
  * The first record of a type closes nothing. It only makes every release list the tombstones of that type.
  */
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isPurged } from '@atoll/core/entity/lifetime.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { isFloorStable, type Closing, type TypeFloor } from '@atoll/core/retention/floor.js';
@@ -67,9 +68,11 @@ export class Purges {
   }
 
   private async run(): Promise<void> {
-    const { userTypes, clock, timing } = this.context;
+    const { userTypes, clock, timing, protocol } = this.context;
     const { ownedShards, peerTracker } = this.parts;
-    const expiring = [...userTypes.values()].filter(({ expires }) => expires);
+    const purged = [...userTypes.values()].filter((type) =>
+      protocol.mayWrite(3) ? isPurged(type) : type.expires,
+    );
     const due: DueClosing[] = [];
     for (const shard of ownedShards.numbers()) {
       const state = ownedShards.stateOf(shard);
@@ -79,7 +82,7 @@ export class Purges {
           if (shard === 0) await this.listEarlierTombstones(type);
           await this.sweep(state, type, floor);
         });
-      for (const type of expiring)
+      for (const type of purged)
         await this.attempt(state, `the record of ${type.name}`, async () => {
           const closing = await this.findDueClosing(state, type);
           if (closing) due.push({ state, closing, stored: storedVector(state) });

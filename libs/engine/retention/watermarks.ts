@@ -131,6 +131,7 @@ export class Watermarks {
 
   private watermarksIn(days: number): number {
     const { historyDayMillis, watermarkMillis } = this.context.timing;
-    return Math.ceil((days * historyDayMillis) / watermarkMillis);
+    // `days` can be a fraction, whose rounding error must not add a watermark.
+    return Math.ceil(Math.round(days * historyDayMillis) / watermarkMillis);
   }
 }

@@ -103,12 +103,13 @@ export class AskedRegions {
    * include these events. A region that is still behind then is returned, and causes no error.
    *
    * @param onlyShard absent: all shards
+   * @param millisMax a shorter limit, also for each response
    * @returns by region, an event that it has still not applied
    */
-  async catchUp(onlyShard?: number): Promise<ReadonlyMap<string, LogPlace>> {
+  async catchUp(onlyShard?: number, millisMax = catchUpMillisMax): Promise<ReadonlyMap<string, LogPlace>> {
     const { clock, identity } = this.context;
-    let applied = await this.ask({ kind: 'applied' });
-    const endMillis = clock.monotonicMillis() + catchUpMillisMax;
+    let applied = await this.ask({ kind: 'applied' }, this.all, millisMax);
+    const endMillis = clock.monotonicMillis() + Math.min(millisMax, catchUpMillisMax);
     const goals = Array.from({ length: identity.shards }, (_, shard) =>
       onlyShard === undefined || shard === onlyShard
         ? [...applied.values()].map(({ cut }) => cut[shard] ?? emptyVector).reduce(union, emptyVector)
@@ -124,8 +125,13 @@ export class AskedRegions {
         }
       if (behind.size === 0 || clock.monotonicMillis() >= endMillis) return behind;
       await sleep(clock, catchUpPauseMillis);
-      applied = await this.ask({ kind: 'applied' }, [...behind.keys()]);
+      applied = await this.ask({ kind: 'applied' }, [...behind.keys()], millisMax);
     }
+  }
+
+  /** Whether a region has responded to each request so far. */
+  hasResponded(region: string): boolean {
+    return this.responding.includes(region);
   }
 
   get others(): readonly string[] {
@@ -147,9 +153,10 @@ export class AskedRegions {
   async ask<R extends VerificationMessage>(
     request: R,
     regions = this.all,
+    waitMillisMax = responseMillisMax,
   ): Promise<ReadonlyMap<string, ResponseTo<R['kind']>>> {
     const { peerRequests, serve, peerTracker } = this.parts;
-    const millisMax = request.kind === 'applied' ? cursorsMillisMax : responseMillisMax;
+    const millisMax = Math.min(waitMillisMax, request.kind === 'applied' ? cursorsMillisMax : Infinity);
     const askOne = async (region: string): Promise<[string, ResponseTo<R['kind']>][]> => {
       const isOwn = region === this.context.identity.region;
       try {

@@ -171,6 +171,7 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
     return [{ body: { calls: [{ ...sharedCall, ...call }] } }];
   },
   EraseEntity: () => [{ body: { ...secret, reason: 'x', ...apply } }],
+  EraseAll: () => [{ body: { type: secret.type, prefix: 'nobody:', reason: 'x', ...apply } }],
   Verify: () => [{ body: { ...secret, id: 'replayed', deep: true } }],
   Repair: () => [{ body: { entity: secret, ...apply } }],
   MoveType: () => [{ path, body: { to: 'strong', ...apply } }],

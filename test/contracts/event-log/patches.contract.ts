@@ -17,7 +17,7 @@ async function expectStored(log: EventLog, row: EntityRow): Promise<void> {
   ]);
   expect(await log.entities.states([entity], 1e6)).toMatchObject([{ state }]);
   expect(await log.entities.listStates('cart', undefined, 9)).toMatchObject([{ state }]);
-  expect(await log.entities.listEntities('cart', undefined, 9, 1e6, true)).toMatchObject([row]);
+  expect(await log.entities.listEntities('cart', undefined, 9, 1e6, { which: 'all' })).toMatchObject([row]);
   expect(await log.verification.entityRows('cart', '', { limit: 9, bytesMax: 1e6 })).toEqual([row]);
 }
 

@@ -446,6 +446,8 @@ export function readsContract(opened: Opened): void {
     expect([await lengthWithin(1), await lengthWithin(bytesEach + 1), await lengthWithin(2 ** 40)]).toEqual([
       1, 2, 4,
     ]);
+    const withPrefix = await log.entities.listEntities('cart', undefined, 9, 1e6, { prefix: 'a' });
+    expect(withPrefix.map(({ entity }) => entity.id)).toEqual(['a', 'a-1']);
     expect(await log.entities.listEntities('cart', 'a-1', 1)).toEqual([
       { ...entityRow(cart('b')), isQuarantined: false },
     ]);
@@ -457,7 +459,9 @@ export function readsContract(opened: Opened): void {
     await (await Writer.of(log)).write({ entities: [entityRow({ type: 'carts', id: 'c' }), ...rows] });
     const states = rows.map(({ entity, shard, state }) => ({ entity, shard, state }));
     expect(
-      (await log.entities.listEntities('cart', 'B', 9, 1e6, true)).map(({ value }) => value === null),
+      (await log.entities.listEntities('cart', 'B', 9, 1e6, { which: 'all' })).map(
+        ({ value }) => value === null,
+      ),
     ).toEqual([true, false]);
     expect(await log.entities.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
     expect(await log.entities.listStates('cart', 'a', 9)).toEqual(states.slice(2));

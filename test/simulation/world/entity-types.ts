@@ -330,6 +330,8 @@ const fieldsByType: Readonly<
     consistency: 'strong',
     fields: { title: requiredTitle, tags: wholeTags },
   },
+  /** With the feature `deadlines`, `score` is its deadline. */
+  login: { onDelete: 'delete-wins', fields: { score } },
 };
 
 /** Eventual types without escrow. Together they have each merge policy. */

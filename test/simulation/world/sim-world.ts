@@ -19,6 +19,7 @@ import type { LyingRegion } from './lying-region.js';
 import { SimLinks } from './sim-links.js';
 import { noCommitFaults, type SimDatabase } from './sim-log.js';
 import { SimProcess } from './sim-process.js';
+import { lifetimeOf } from './lifetimes.js';
 import { beforeUpgrade, SimUpgrade } from './sim-upgrade.js';
 import type { Shape } from './swarm.js';
 
@@ -55,12 +56,16 @@ const retentionTiming: Timing = {
   historyDayMillis: 50,
 };
 
-function withHistoryDays(types: EntityTypes, { expires, keepsSomeEvents, shards }: Shape): EntityTypes {
+function withHistoryDays(
+  types: EntityTypes,
+  { expires, hasDeadlines, keepsSomeEvents, shards }: Shape,
+): EntityTypes {
   const withHistory = (type: EntityType, index: number): EntityType => {
+    if (hasDeadlines && type.name === 'login') return { ...type, historyDays: 7, deadlineField: 'score' };
     if (keepsSomeEvents && (index + shards) % 2 === 0) return type;
     // Types with different histories leave gaps in a stream.
     const historyDays = index % 3 === 2 ? 14 : 7;
-    return { ...type, historyDays, ...(expires && type.consistency === 'eventual' && { expires }) };
+    return { ...type, historyDays, ...(expires && type.consistency === 'eventual' && lifetimeOf(type.name)) };
   };
   return new Map([...types].map(([name, type], index) => [name, withHistory(type, index)]));
 }

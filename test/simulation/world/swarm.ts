@@ -70,6 +70,10 @@ const featureShares = {
   expiry: 0.25,
   // With `expiry`: entities are deleted, and created again while the regions purge them.
   purges: 0.7,
+  // With `expiry`: logins end at a time, and are renewed until then.
+  deadlines: 0.5,
+  // With `erasures`: all entities of a person are erased by a prefix.
+  forgetting: 0.6,
   // Some entities rest for longer than their history.
   quietEntities: 0.6,
   // One region declares no `historyDays`, and keeps the events that the others compact.
@@ -97,6 +101,10 @@ const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } a
 export type Feature = keyof typeof featureShares | keyof typeof disasterWeights;
 export const features = Object.keys({ ...featureShares, ...disasterWeights }) as readonly Feature[];
 
+export function hasDisaster({ features: drawn }: Swarm): boolean {
+  return drawn.some((feature) => feature in disasterWeights);
+}
+
 /** The regions and processes of a run. */
 export interface Shape {
   readonly regions: readonly string[];
@@ -116,8 +124,10 @@ export interface Shape {
   readonly upgrades?: boolean;
   /** All types have `historyDays`. */
   readonly compactsEvents?: boolean;
-  /** With `compactsEvents`: the eventual types have `expires`. */
+  /** With `compactsEvents`: the eventual types have `expires`, a duration, or only `purge`. */
   readonly expires?: boolean;
+  /** With `expires`: the type `login` has a deadline. */
+  readonly hasDeadlines?: boolean;
   /** With `compactsEvents`: every second type has no `historyDays`, so only erasures delete its events. */
   readonly keepsSomeEvents?: boolean;
   /** With `compactsEvents`: the region that declares no `historyDays`. */
@@ -172,7 +182,14 @@ export function drawSwarm(random: SeededRandom): Swarm {
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn
     .filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature))
-    .filter((feature) => feature !== 'purges' || (drawn.includes('retention') && drawn.includes('expiry')))
+    .filter(
+      (feature) =>
+        !['purges', 'deadlines'].includes(feature) ||
+        (drawn.includes('retention') && drawn.includes('expiry')),
+    )
+    .filter(
+      (feature) => feature !== 'forgetting' || (drawn.includes('retention') && drawn.includes('erasures')),
+    )
     .filter((feature) => feature !== 'growth' || drawn.includes('lateRegion'));
   const has = (feature: Feature): boolean => kept.includes(feature);
   const several = random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]);
@@ -211,6 +228,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     upgrades: has('upgrade'),
     compactsEvents: has('retention'),
     expires: has('expiry'),
+    hasDeadlines: has('deadlines'),
     keepsSomeEvents: has('erasures'),
     ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
     publishes: has('publishing'),

@@ -7,6 +7,7 @@ import type {
   BatchRead,
   BatchRows,
   CheckpointRow,
+  ListScope,
   StateRow,
   EntityStore,
   LoggedVersion,
@@ -95,12 +96,15 @@ export class MemoryEntityStore implements EntityStore {
     after: string | undefined,
     limit: number,
     bytesMax = Infinity,
-    withDeleted = false,
+    { which = 'live', prefix = '' }: ListScope = {},
   ): Promise<readonly ListedRow[]> {
     if (this.beforePage) await this.beforePage();
     requireCheckedServer(this.database);
-    const rest = entitiesOf(this.database, type, withDeleted).filter(
-      (row) => after === undefined || compareUtf8(row.entity.id, after) > 0,
+    const rest = entitiesOf(this.database, type, which !== 'live').filter(
+      ({ entity: { id }, conflicts }) =>
+        (after === undefined || compareUtf8(id, after) > 0) &&
+        id.startsWith(prefix) &&
+        (which !== 'conflicted' || conflicts !== undefined),
     );
     return listed(this.database, firstById(rest, limit), bytesMax);
   }

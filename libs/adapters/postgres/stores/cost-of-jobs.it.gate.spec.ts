@@ -85,7 +85,10 @@ const calls: readonly (readonly [string, Table, (log: EventLog) => readonly Prom
     'entity',
     ({ entities, conflicts }) => [
       entities.listStates('cart', '5', 5),
-      entities.listEntities('cart', '5', 5, all, true),
+      entities.listEntities('cart', '5', 5, all, { which: 'all' }),
+      entities.listEntities('cart', undefined, 5, all, { which: 'all', prefix: '7' }),
+      entities.listEntities('cart', undefined, 5, all, { prefix: '7' }),
+      entities.listEntities('cart', undefined, 5, all, { which: 'conflicted' }),
       conflicts.countConflicts(allCarts),
     ],
   ],

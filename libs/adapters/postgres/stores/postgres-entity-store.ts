@@ -1,4 +1,5 @@
 import { emptyVector, withDot } from '@atoll/core/clocks/version-vector.js';
+import { entityIdLengthMax } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import type {
@@ -7,6 +8,7 @@ import type {
   StateRow,
   CheckpointRow,
   EntityStore,
+  ListScope,
   LoggedVersion,
 } from '@atoll/engine/ports/stores/entity-store.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
@@ -142,8 +144,21 @@ function entityPageStatement(name: string, condition: string): Statement {
   return { name, text, binaryColumns: listedBinaryColumns };
 }
 
-const readLivePage = entityPageStatement('atoll_list_entities', `is_live and type || '' = $1`);
-const readPageWithDeleted = entityPageStatement('atoll_list_entities_with_deleted', 'type = $1');
+function entityPageStatements(name: string, condition: string) {
+  return {
+    ofType: entityPageStatement(name, condition),
+    withPrefix: entityPageStatement(`${name}_by_prefix`, `${condition} and entity.id between $5 and $6`),
+  };
+}
+
+const readPages = {
+  live: entityPageStatements('atoll_list_entities', `is_live and type || '' = $1`),
+  all: entityPageStatements('atoll_list_entities_with_deleted', 'type = $1'),
+  conflicted: entityPageStatements('atoll_list_conflicted', `conflicts is not null and type || '' = $1`),
+};
+
+/** No continuation of a prefix sorts after it. */
+const lastSuffix = '\u{10FFFF}'.repeat(entityIdLengthMax);
 
 export function readListed(
   type: string,
@@ -244,14 +259,20 @@ export class PostgresEntityStore implements EntityStore {
     after: string | undefined,
     limit: number,
     bytesMax = Number.MAX_SAFE_INTEGER,
-    withDeleted = false,
+    { which = 'live', prefix }: ListScope = {},
   ): Promise<readonly ListedRow[]> {
     const { reads, serverCheck } = this.context;
-    const read = reads.runBinary(withDeleted ? readPageWithDeleted : readLivePage, [
+    const bounds = prefix === undefined ? [] : [prefix, prefix + lastSuffix];
+    const read = reads.runBinary(readPages[which][prefix === undefined ? 'ofType' : 'withPrefix'], [
       (to) => to.text(type, 'utf8'),
       (to) => to.text(after ?? '', 'utf8'),
       (to) => to.int64(limit),
       (to) => to.int64(bytesMax),
+      ...bounds.map(
+        (bound): ParameterWriter =>
+          (to) =>
+            to.text(bound, 'utf8'),
+      ),
     ]);
     return (await serverCheck.trusted(read)).map((row) => readListed(type, row));
   }

@@ -45,6 +45,13 @@ export interface BatchRows {
   readonly isTooLarge?: true;
 }
 
+export interface ListScope {
+  /** `all` includes deleted entities. So does `conflicted`, which lists those with an open conflict. */
+  readonly which?: 'live' | 'all' | 'conflicted';
+  /** Only the ids that begin with it. */
+  readonly prefix?: string | undefined;
+}
+
 /** The states of entities, and their checkpoints. */
 export interface EntityStore {
   /**
@@ -68,7 +75,7 @@ export interface EntityStore {
     after: string | undefined,
     limit: number,
     bytesMax?: number,
-    withDeleted?: boolean,
+    scope?: ListScope,
   ): Promise<readonly ListedRow[]>;
   /**
    * Lists states as `listEntities` lists rows, but includes entities that do not exist, such as deleted ones.
