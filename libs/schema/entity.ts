@@ -76,7 +76,7 @@ export interface EntityOptions<
    *
    * A duration, such as `'12h'` or `'90d'`, deletes an entity at least that long after its last write. It
    * must be at least `'1h'`, and `true` stands for `historyDays`. The entity is readable until the delete,
-   * which comes up to an hour and a quarter of the duration later, and at most about a day.
+   * which can be some hours or days later.
    *
    * `{ at: 'endsAt' }` names a `maxRegister` with a deadline, in milliseconds since 1970. From then on,
    * `read`, `readMany` and `include` do not find the entity, and `create` and `update` fail with

@@ -20,7 +20,7 @@ import { declaredFields, entityValue, named } from '@atoll/core/entity/declared-
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { isBookkeeping, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
-import { fieldKeyLengthMax, isExpiry, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { fieldKeyLengthMax, endsLifetime, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { publishedFormat, type PublishedChange } from '@atoll/core/events/published-event.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { OutboxRecord, OutboxRow } from '../ports/stores/outbox-store.js';
@@ -142,7 +142,7 @@ function changeOfWrite(type: EntityType, event: Event, id: string | undefined): 
 
 function recordTypeOf(event: Event): string {
   if (event.erasure !== undefined) return 'erased';
-  if (isExpiry(event)) return 'expired';
+  if (endsLifetime(event)) return 'expired';
   return event.domainEvent?.name ?? (event.kind === 'delete' ? 'deleted' : 'updated');
 }
 

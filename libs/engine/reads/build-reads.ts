@@ -21,7 +21,7 @@ export type Reads = ReturnType<typeof buildReads>;
 export function buildReads(
   context: RegionContext,
   {
-    shardWork: { owners, ownedShards },
+    shardWork: { owners, ownedShards, clockGuard },
     memory: { cache, entities },
     replication: { stableVector, stabilityTest },
     antiEntropy: { antiEntropy, cursors, staleness },
@@ -61,6 +61,7 @@ export function buildReads(
     faultyEntities: entityLog.faultyEntities,
     lifecycle,
     cache,
+    clockGuard,
     entities,
     ownedShards,
     cursors,

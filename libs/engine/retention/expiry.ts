@@ -58,7 +58,7 @@ interface DueEntity extends Pick<ListedRow, 'entity' | 'shard'> {
   readonly written: VersionVector;
 }
 
-const pageRows = 200;
+const pageRows = 100;
 const pageBytesMax = 1024 * 1024;
 const submitMillisMax = 5_000;
 /**
@@ -73,8 +73,8 @@ const stalenessMillisMax = 2_000;
  */
 const firstStepDeletes = 4;
 const stepDoublingMillis = 300_000;
-const pausePerWork = 3;
-const pauseMillisMax = 50;
+const pausePerWork = 8;
+const pauseMillisMax = 40;
 
 /** The time between two scans for a deadline is this many times the time that one spends on reading. */
 const deadlineIntervalPerRead = 40;

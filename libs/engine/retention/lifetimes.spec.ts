@@ -12,7 +12,7 @@ const types = defineAtoll({
     short: entity({ ...history, expires: '2d' }),
     long: entity({ ...history, expires: '20d' }),
     login: entity({ ...deleteWins, expires: { at: 'endsAt' } }),
-    cart: entity({ ...deleteWins, purge: true }),
+    cart: entity({ ...deleteWins, purge: true, publish: { fields: [] } }),
   },
 }).entityTypes;
 
@@ -189,6 +189,8 @@ describe('`purge`', () => {
     expect(await conflicts()).toHaveLength(1);
     await pass(5);
     expect(await conflicts()).toEqual([]);
+    const records = world.clusters.cluster('us').published.get('cart') as { type: string }[];
+    expect(records.at(-1)?.type, 'a cart has no lifetime').toBe('deleted');
     await pass(15);
     expect(stagesOf('cart')).toBe('purged,purged');
   });

@@ -20,6 +20,7 @@
  */
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { historyDaysMax } from '@atoll/core/entity/entity-type.js';
+import type { ClockGuard } from '../executor/clock-guard.js';
 import type { OwnedShard } from '../ports/stores/ownership-store.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -56,6 +57,7 @@ export class Watermarks {
   constructor(
     private readonly context: RegionContext,
     private readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>,
+    private readonly clockGuard: Pick<ClockGuard, 'reading'>,
   ) {}
 
   /**
@@ -67,7 +69,8 @@ export class Watermarks {
   async advance(state: ShardState): Promise<Watermark | undefined> {
     const { log, clock, timing } = this.context;
     const [newest] = await log.retention.watermarks(state.shard, [0]);
-    const createdMillis = clock.wallMillis();
+    // A clock that jumps ahead must not add a watermark, or a lifetime of an hour would end at once.
+    const createdMillis = Math.round(this.clockGuard.reading().nowMillis);
     const nowMillis = clock.monotonicMillis();
     // If a clock was ahead, the newest watermark has a time in the future, which would delay the next one. So
     // the next is also due two intervals after this process first read the newest. One interval is not

@@ -13,11 +13,11 @@ const wait = { maxWaitMillis: 800 };
 export class ForgottenPeople {
   private readonly forgotten: EntityRef[] = [];
 
-  /** @param mayLoseWrites a disaster can take an erasure, or an earlier write, out of reach */
+  /** @param mayLoseWrites whether a disaster may have taken an erasure, or an earlier write, out of reach */
   constructor(
     private readonly world: SimWorld,
     private readonly random: SeededRandom,
-    private readonly mayLoseWrites: boolean,
+    private readonly mayLoseWrites: () => boolean,
   ) {}
 
   async run(spanMillis: number): Promise<void> {
@@ -40,8 +40,8 @@ export class ForgottenPeople {
       );
       if (result && !(result instanceof OperatingError)) written.push(entity);
     }
-    if (!(await this.erase(prefix, untilMillis)) || this.mayLoseWrites) return;
-    world.tally('person forgotten');
+    if (!(await this.erase(prefix, untilMillis))) return;
+    if (!this.mayLoseWrites()) world.tally('person forgotten');
     this.forgotten.push(...written);
     this.check();
   }
@@ -70,6 +70,7 @@ export class ForgottenPeople {
 
   /** No region has a value of a forgotten person, or a deleted entity whose history would show one. */
   check(): void {
+    if (this.mayLoseWrites()) return;
     for (const { identity, entities } of this.world.databases)
       for (const key of this.forgotten.map(entityKey)) {
         const row = entities.get(key);

@@ -58,12 +58,18 @@ export class Logins {
   private async read(entity: EntityRef): Promise<void> {
     const { world, random } = this;
     const region = random.pick(world.regions);
-    const clocks = () => world.processesOf(region).map(({ life }) => life.wallMillis());
+    // A process with a wrong clock uses the time of the others, as soon as it has noticed that.
+    const clocks = () =>
+      [world.clock, ...world.processesOf(region).map(({ life }) => life)].map((clock) => clock.wallMillis());
     const before = clocks();
     const read = await request(world, region, ({ reader }) => reader.read(entity, wait));
     if (!read || read instanceof OperatingError || !read.value) return;
     const lateMillis = Math.min(...before, ...clocks()) - Number(read.value.score);
-    check(lateMillis < 0, `§17: ${region} finds ${entity.id} ${lateMillis} ms after its deadline`);
+    const hasWrongClock = Math.max(...before, ...clocks()) - Math.min(...before) > marginMillis;
+    check(
+      lateMillis < (hasWrongClock ? marginMillis : 0),
+      `§17: ${region} finds ${entity.id} ${lateMillis} ms after its deadline`,
+    );
   }
 
   /** @param mayLoseWrites a disaster can take a renewal out of reach of the region that deletes */
