@@ -7,6 +7,7 @@ import { boundedCounter, defineAtoll, entity, lastWriterWins } from '@atoll/sche
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { LogUnavailable, type Stores } from '../ports/event-log.js';
+import type { ListScope } from '../ports/stores/entity-store.js';
 
 const fields = { name: lastWriterWins(), units: boundedCounter({ min: 0 }) };
 const expiring = entity({ fields, historyDays: 7, expires: true, indexes: { byName: { by: ['name'] } } });
@@ -106,7 +107,9 @@ it.each([
   ['bounded counters', 'listStates', 'lasting'],
 ] as const)('the scan for %s continues at the page that has failed', async (_, method, type) => {
   const positions: unknown[] = [];
-  const timesOut = (name: unknown, after: unknown): boolean => {
+  const timesOut = (...[name, after, , , scope]: unknown[]): boolean => {
+    // The deletes with conflicts have a scan of their own.
+    if ((scope as ListScope | undefined)?.which === 'conflicted') return false;
     if (name !== type || (positions.length === 0 && !after)) return false;
     return positions.push(after) === 1;
   };

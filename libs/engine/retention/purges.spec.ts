@@ -117,9 +117,9 @@ describe('a deleted entity', () => {
     expect(regions.filter((region) => hasRow(region))).toEqual([]);
   });
 
-  it('stays while it has an open conflict, which a second delete ends', async () => {
+  it('stays while it has an open conflict, which expiry ends with a second delete', async () => {
     const types = typesWith({ onDelete: 'delete-wins', historyDays: 7, expires: true });
-    const { world, send, bury, hasRow } = await start({ types, releases: new Map() });
+    const { world, send, bury, hasRow, untilPurged } = await start({ types, releases: new Map() });
     await like(world, 'us');
     await world.converged();
     world.links.isolate('eu', ['us', 'ap']);
@@ -127,9 +127,8 @@ describe('a deleted entity', () => {
     await like(world, 'eu');
     world.links.healAll();
     await bury({ type: 'likes', id: 'b' });
-    await world.clock.advance(purgeMillis);
-    expect([hasRow('us'), hasRow('us', 'likes/b')]).toEqual([true, false]);
-    await send('us', { entity: a, kind: 'delete', operations: [] });
+    await untilPurged(regions, 'likes/b');
+    expect(hasRow('us')).toBe(true);
     await world.clock.advance(purgeMillis);
     expect(hasRow('us')).toBe(false);
   });
