@@ -30,10 +30,12 @@ export function lifetimeOf(
   if (typeof purge !== 'boolean') throw invalid('purge must be true or false');
   if ((expires !== false || purge) && historyDays === undefined)
     throw invalid(`${purge ? 'purge' : 'expires'} needs historyDays, after which a deleted entity is purged`);
+  if (declared.purge === false && expires !== false)
+    throw invalid('a type with expires is always purged; leave out purge');
   const purging = purge ? { purge } : {};
   if (expires === false) return purging;
   if (expires === true) return { ...purging, expires };
-  if (typeof expires === 'object' && expires !== null)
+  if (typeof expires === 'object' && expires !== null && 'at' in expires)
     return { ...purging, deadlineField: checkedDeadline(expires, declared) };
   const hours = hoursOf(expires);
   if (hours === undefined || hours < 1 || hours > 24 * historyDaysMax)

@@ -95,6 +95,21 @@ describe('eraseAll', () => {
     servers.delay(5);
   });
 
+  it('erases each entity once if calls run at the same time', async () => {
+    const session = client('us').session();
+    await session.batch(
+      Array.from({ length: 30 }, (_, at) => ({
+        type: 'viewing' as const,
+        id: `di❤️${at}`,
+        update: { note: 'secret' },
+      })),
+    );
+    const counts = await Promise.all(
+      [1, 2, 3].map(() => session.viewing.eraseAll({ prefix: 'di❤️', reason })),
+    );
+    expect(counts.reduce((sum, count) => sum + count)).toBe(30);
+  });
+
   it('erases a strong type', async () => {
     const { booking } = client('eu').session();
     for (const id of ['cy/1', 'cy/2']) await booking.create(id, { note: 'secret' });
@@ -141,7 +156,8 @@ it.each([
   [{ expires: false, purge: true, historyDays: undefined }, 'needs historyDays'],
   [{ purge: 'yes' }, 'true or false'],
   [{ expires: { at: 'note' } }, 'maxRegister'],
-  [{ expires: {} }, 'maxRegister'],
+  [{ expires: new Date() }, "from '1h'"],
+  [{ purge: false }, 'always purged'],
   [{ onDelete: 'update-wins' }, 'delete-wins'],
   [{ consistency: 'strong' }, 'eventual'],
   [{ fields: { ...fields, units: boundedCounter({ min: 0 }) } }, 'bounded counters'],

@@ -30,12 +30,14 @@ export function addEraseAllCommand(cli: Command, invocation: Invocation): void {
       invocation.run(async (output) => {
         const { reason, apply: applied = false, maxWait: timeoutMillis } = flags;
         const region = await connectRegion(flags);
+        let progress = 'waiting for all regions';
+        const onRetry = ({ message }: Error): void => void (progress = message);
         const erased = await withProgress(
           output,
-          () => 'waiting for all regions',
+          () => progress,
           () =>
             eraseByPrefix(
-              { send: (step) => step(region), clock: systemClock, timeoutMillis },
+              { send: (step) => step(region), clock: systemClock, timeoutMillis, onRetry },
               { type, prefix, reason, dryRun: !applied },
             ),
         );

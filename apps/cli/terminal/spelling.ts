@@ -7,9 +7,8 @@
 /** The words after which `atoll` is a command, and not the name of a database or a role. */
 export const commandNames =
   `dev doctor init schema build status verify console get change delete history import export clear undo
-  erase publish asyncapi query conflicts handover region escrow type upgrade link trace watch wait drill`.split(
-    /\s+/,
-  );
+  erase erase-all publish asyncapi query conflicts handover region escrow type upgrade link trace watch wait
+  drill`.split(/\s+/);
 
 const command = String.raw`(?<![\w@/\\.-])atoll(?= (?:${commandNames.join('|')})(?![\w/\\-]|\.\w))`;
 

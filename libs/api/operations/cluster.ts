@@ -153,7 +153,7 @@ const eraseAllRequest = eraseRequest
   .extend({
     prefix: entityId
       .refine(
-        (prefix) => !/[\p{L}\p{M}\p{N}]$/u.test(prefix),
+        (prefix) => !/[\p{L}\p{N}]\p{M}*$/u.test(prefix),
         'It must end with a separator, as "ada:" does. Otherwise "ada" would also erase "adam".',
       )
       .meta({ description: 'It must end with neither a letter nor a digit', example: 'ada:' }),

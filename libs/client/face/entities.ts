@@ -165,8 +165,8 @@ type NoIncludes = Record<never, never>;
 
 interface IdPrefix {
   /**
-   * Only the ids that begin with it, such as `ada:`. An empty or `undefined` one fails with
-   * `invalid_request`.
+   * Only the ids that begin with it, such as `ada:`; `ada` also finds those of `adam`. An empty or
+   * `undefined` one fails with `invalid_request`.
    */
   readonly prefix?: string;
 }

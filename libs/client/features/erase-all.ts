@@ -23,6 +23,8 @@ export interface ErasureRoute {
   readonly send: (step: (region: RegionClient, call?: CallOptions) => Promise<Step>) => Promise<Step>;
   readonly clock: Clock;
   readonly timeoutMillis: number;
+  /** Gets the error of each step that is retried. */
+  readonly onRetry?: (error: AtollError) => void;
 }
 
 /** The longest wait of a region for the others in one step. */
@@ -35,14 +37,14 @@ const retryMillis = 200;
  * @throws NotConverged after `timeoutMillis`
  */
 export async function eraseByPrefix(
-  { send, clock, timeoutMillis }: ErasureRoute,
+  { send, clock, timeoutMillis, onRetry }: ErasureRoute,
   request: EraseAllOptions & { readonly type: string; readonly dryRun: boolean },
 ): Promise<number> {
   const deadlineMillis = clock.monotonicMillis() + timeoutMillis;
   const maxWaitMillis = Math.min(waitMillisMax, Math.ceil(timeoutMillis / 3));
   let [erased, beforePass] = [0, 0];
   let after: string | undefined;
-  let obstacle = 'Entities are left. Stop what writes them, and then repeat the call.';
+  let obstacle = 'Entities are left. Repeat the call, which continues, and stop whatever still writes them.';
   do {
     try {
       const body = { ...request, after };
@@ -57,6 +59,7 @@ export async function eraseByPrefix(
     } catch (error) {
       if (!(error instanceof AtollError) || !error.retryable) throw error;
       obstacle = error.message;
+      onRetry?.(error);
       await sleep(clock, retryMillis);
     }
   } while (clock.monotonicMillis() < deadlineMillis);

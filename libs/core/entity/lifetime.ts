@@ -40,6 +40,8 @@ export function asEnded(state: EntityState): EntityState {
 
 /** As milliseconds, this is in 1973. As seconds, it is in the year 5138. */
 const deadlineMillisMin = 1e11;
+/** As microseconds, this is in 2001. As milliseconds, it is in the year 33658. */
+const deadlineMillisMax = 1e15;
 
 /**
  * Why the changes of an update are invalid for a type with a deadline; `undefined` if they are valid.
@@ -56,8 +58,8 @@ export function findWrongDeadline(
   const times = changes
     .filter(({ fieldKey }) => fieldKey === field.fieldKey)
     .map(({ change }) => Number((change as JsonObject).value));
-  if (times.some((time) => time < deadlineMillisMin))
-    return `Field '${field.name}': a deadline is in milliseconds since 1970, as from Date.now(), and not in seconds. It only rises: to end a ${type.name} early, delete it.`;
+  if (times.some((time) => time < deadlineMillisMin || time > deadlineMillisMax))
+    return `Field '${field.name}': a deadline is in milliseconds since 1970, as from Date.now(), and not in seconds or microseconds. It only rises: to end a ${type.name} early, delete it.`;
   return isCreation && times.length === 0
     ? `This ${type.name} does not exist. A write that creates it must set its deadline, the field '${field.name}'.`
     : undefined;

@@ -149,7 +149,13 @@ describe('a deadline', () => {
   it('rejects an entity that would never end, a time in seconds, and a move to strong', async () => {
     const { world, send, renew } = await start();
     const inSeconds = { field: 'endsAt', op: 'raise', value: Math.floor(world.clock.wallMillis() / 1_000) };
-    for (const command of [{}, { isRestoring: true }, { operations: [] }, { operations: [inSeconds] }])
+    for (const command of [
+      {},
+      { isRestoring: true },
+      { operations: [] },
+      { operations: [inSeconds] },
+      { operations: [{ ...inSeconds, value: 1.8e15 }] },
+    ])
       await expect(send('us', 'login', command), JSON.stringify(command)).rejects.toMatchObject({
         code: 'invalid_value',
       });

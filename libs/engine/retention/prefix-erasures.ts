@@ -37,6 +37,10 @@ export interface PrefixErasuresParts extends AskedRegionsParts {
   readonly commandHandler: Pick<CommandHandler, 'handle'>;
 }
 
+type Target = Pick<Command, 'entity' | 'ifMatch'>;
+
+const isFulfilled = ({ status }: PromiseSettledResult<unknown>): boolean => status === 'fulfilled';
+
 const pageRows = 100;
 const pageBytesMax = 4 * 1024 * 1024;
 
@@ -52,43 +56,62 @@ export class PrefixErasures {
    * @throws OperatingError unknown_type; not_caught_up if a region is away or behind; as a write
    */
   async step(request: PrefixErasure, maxWaitMillis: number): Promise<ErasureStep> {
-    const { log, types } = this.context;
-    const { type, prefix, after, dryRun } = request;
+    const { type, after, dryRun } = request;
     this.parts.lifecycle.requireServing();
-    typeNamed(type, types);
+    typeNamed(type, this.context.types);
     return mapStorageErrors(async () => {
       if (after === undefined) await this.awaitAllRegions(maxWaitMillis);
-      const rows = await log.entities.listEntities(type, after, pageRows, pageBytesMax, {
-        which: 'all',
-        prefix,
-      });
-      const left = rows.filter(({ entity, state }) => !isLastWriteErasure(decodeStoredState(entity, state)));
+      let page = await this.readPage(request);
+      if (dryRun) return { erased: page.left.length, next: page.next };
       // An erasure that this pass has skipped may come from another call, and not be replicated yet.
-      if (rows.length === 0 && after !== undefined && !dryRun) await this.awaitAllRegions(maxWaitMillis);
-      const ids = left.map(({ entity }) => entity.id);
-      const erased = dryRun ? ids.length : await this.erase(request, ids, maxWaitMillis);
-      return { erased, next: rows.at(-1)?.entity.id };
+      if (page.next === undefined && after !== undefined) await this.awaitAllRegions(maxWaitMillis);
+      // With the condition, concurrent calls in one region erase each entity once.
+      let results = await this.erase(request, page.left, maxWaitMillis);
+      let erased = results.filter(isFulfilled).length;
+      if (erased < results.length) {
+        page = await this.readPage(request);
+        results = await this.erase(
+          request,
+          page.left.map(({ entity }) => ({ entity })),
+          maxWaitMillis,
+        );
+        erased += results.filter(isFulfilled).length;
+      }
+      // After any erasure, another pass follows, which retries the failed ones.
+      const failure = results.find((result) => result.status === 'rejected');
+      if (failure && erased === 0) throw failure.reason;
+      return { erased, next: page.next };
     });
   }
 
-  /** @returns the number of erasures. Any of them causes another pass, which retries the failed ones */
-  private async erase(
-    { type, reason: note, caller, user }: PrefixErasure,
-    ids: readonly string[],
+  private async readPage({
+    type,
+    prefix,
+    after,
+  }: PrefixErasure): Promise<{ readonly left: readonly Target[]; readonly next: string | undefined }> {
+    const rows = await this.context.log.entities.listEntities(type, after, pageRows, pageBytesMax, {
+      which: 'all',
+      prefix,
+    });
+    const left = rows.flatMap(({ entity, state: text }) => {
+      const state = decodeStoredState(entity, text);
+      return isLastWriteErasure(state) ? [] : { entity, ifMatch: [writtenVersion(state)] };
+    });
+    return { left, next: rows.at(-1)?.entity.id };
+  }
+
+  private erase(
+    { reason: note, caller, user }: PrefixErasure,
+    targets: readonly Target[],
     maxWaitMillis: number,
-  ): Promise<number> {
+  ): Promise<PromiseSettledResult<unknown>[]> {
     const sender = { ...(caller !== undefined && { caller }), ...(user !== undefined && { user }) };
-    const results = await Promise.allSettled(
-      ids.map((id) =>
-        this.parts.commandHandler.handle(
-          { entity: { type, id }, kind: 'erase', operations: [], note, ...sender },
-          { maxWaitMillis },
-        ),
-      ),
+    const commands = targets.map(
+      (target) => ({ ...target, kind: 'erase', operations: [], note, ...sender }) as const,
     );
-    const failures = results.filter((result) => result.status === 'rejected');
-    if (failures[0] && failures.length === ids.length) throw failures[0].reason;
-    return ids.length - failures.length;
+    return Promise.allSettled(
+      commands.map((command) => this.parts.commandHandler.handle(command, { maxWaitMillis })),
+    );
   }
 
   /** @throws OperatingError not_caught_up */
