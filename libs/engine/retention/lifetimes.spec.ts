@@ -210,3 +210,13 @@ it('deletes and purges nothing before the switch, but hides an entity after its 
   expect(['short', 'login', 'cart'].map(stagesOf)).toEqual(['live,live', 'live,live', 'deleted,deleted']);
   expect(await countIn('us', 'login')).toBeUndefined();
 });
+
+it('erases each entity once if several calls erase one prefix at the same time', async () => {
+  const { world, send } = await start();
+  for (const id of ['ada:1', 'ada:2']) await send('us', 'cart', { entity: { type: 'cart', id } });
+  const request = { type: 'cart', prefix: 'ada:', reason: 'ticket 17', dryRun: false, after: 'ada:' };
+  const steps = await world.run(
+    Promise.all([1, 2, 3].map(() => world.region('us').prefixErasures.step(request, 500))),
+  );
+  expect(steps.map(({ erased }) => erased)).toEqual([2, 0, 0]);
+});
