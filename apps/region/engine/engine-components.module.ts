@@ -19,7 +19,7 @@ import { Sessions } from '@atoll/engine/reads/sessions.js';
 import { Readiness } from '@atoll/engine/region/readiness.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import { StatusReader } from '@atoll/engine/region/status-reader.js';
-import { PrefixErasures } from '@atoll/engine/retention/prefix-erasures.js';
+import { PrefixErasures } from '@atoll/engine/writes/prefix-erasures.js';
 import { VerificationRuns } from '@atoll/engine/verification/verification-runs.js';
 import { Admission } from '@atoll/engine/writes/admission.js';
 import { CommandHandler } from '@atoll/engine/writes/command-handler.js';

@@ -3,7 +3,7 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import { erasureStatement } from '@atoll/core/entity/erasure.js';
 import { EventHistory } from '@atoll/engine/reads/event-history.js';
 import { Reader } from '@atoll/engine/reads/reader.js';
-import { PrefixErasures } from '@atoll/engine/retention/prefix-erasures.js';
+import { PrefixErasures } from '@atoll/engine/writes/prefix-erasures.js';
 import { CommandHandler } from '@atoll/engine/writes/command-handler.js';
 import { PermissionChecks } from '../access/permission-checks.js';
 import { hasPermission } from '../access/permissions.js';

@@ -29,7 +29,7 @@ import { buildQueries } from '../queries/build-queries.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
 import { buildRetention } from '../retention/build-retention.js';
-import { PrefixErasures } from '../retention/prefix-erasures.js';
+import { PrefixErasures } from '../writes/prefix-erasures.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { JobFailures } from '../runtime/job-failures.js';
 import { OwnCommands } from '../runtime/own-commands.js';

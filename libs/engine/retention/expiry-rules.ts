@@ -32,7 +32,10 @@ const isOld: ExpiryRule['isDue'] = (state, { events }) => covers(events, written
  * @param isSwitched whether all processes have protocol version 3. An earlier one accepts a renewal after a
  *   deadline, and a rollback must find the data that it would have kept
  */
-export function expiryRulesOf(type: EntityType, isSwitched: boolean): readonly ExpiryRule[] {
+export function expiryRulesOf(
+  type: EntityType,
+  { isSwitched }: { readonly isSwitched: boolean },
+): readonly ExpiryRule[] {
   const { name, historyDays, expires, lifetimeHours, deadlineField } = type;
   const live = { name, type, which: 'live', days: historyDays, intervalDays: 1, isDue: isOld } as const;
   const rules: ExpiryRule[] = expires ? [live] : [];

@@ -100,9 +100,9 @@ export class Expiry {
   start(): void {
     const { clock, timing, userTypes, jobFailures, protocol } = this.context;
     for (const type of userTypes.values()) {
-      if (expiryRulesOf(type, true).length === 0) continue;
+      if (expiryRulesOf(type, { isSwitched: true }).length === 0) continue;
       this.background.repeat(clock, timing.retentionCheckMillis, async () => {
-        for (const rule of expiryRulesOf(type, protocol.mayWrite(3)))
+        for (const rule of expiryRulesOf(type, { isSwitched: protocol.mayWrite(3) }))
           await jobFailures.attempt('TTL', () => this.scanIfDue(rule), rule.name);
       });
     }
@@ -122,7 +122,7 @@ export class Expiry {
     const shards = this.parts.ownedShards.numbers().filter((shard) => this.regionsIfUpToDate(shard));
     if (shards.length < identity.shards) return false;
     for (const type of userTypes.values())
-      for (const rule of expiryRulesOf(type, protocol.mayWrite(3))) {
+      for (const rule of expiryRulesOf(type, { isSwitched: protocol.mayWrite(3) })) {
         const scan = await this.newScan(rule, shards);
         await this.readToEnd(scan);
         if (scan.retryAfter !== undefined) return false;

@@ -14,7 +14,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { AskedRegions, type AskedRegionsParts } from '../verification/asked-regions.js';
-import type { CommandHandler } from '../writes/command-handler.js';
+import type { CommandHandler } from './command-handler.js';
 
 export interface PrefixErasure extends Pick<Command, 'caller' | 'user'> {
   readonly type: string;
