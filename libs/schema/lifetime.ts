@@ -1,5 +1,6 @@
 import { historyDaysMax, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { hoursOf } from '@atoll/core/entity/lifetime.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { checkOptions } from './check-options.js';
 import type { Fields } from './field.js';
 import { SchemaError } from './schema-error.js';
@@ -51,7 +52,8 @@ function checkedDeadline(
 ): string {
   checkOptions('expires', expires, ['at']);
   const { at } = expires;
-  if (!Object.hasOwn(fields, at) || fields[at]?.policy.name !== 'max-register')
+  const field = Object.hasOwn(fields, at) ? fields[at] : undefined;
+  if (!field || !definitionOf(field.policy.description).keepsHighest)
     throw invalid(`expires.at must name a maxRegister() with the end in milliseconds, and '${at}' is none`);
   // Otherwise an edit that is concurrent with a delete could leave an entity without a time.
   if (onDelete !== 'delete-wins' || consistency !== 'eventual')

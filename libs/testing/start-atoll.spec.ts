@@ -25,7 +25,8 @@ it('ages writes, so that an entity expires exactly at the end of its lifetime', 
   await atoll.in.us.visit.create('old', {});
   await atoll.in.us.visit.create('renewed', {});
   await atoll.age('89d');
-  await atoll.in.eu.visit.update('renewed', { views: { increment: 1 } });
+  // An empty update, which `atoll import --update` sends for an equal line.
+  await atoll.in.eu.visit.update('renewed', {});
   await atoll.age('23h');
   expect(await ids()).toEqual(['old,renewed', 'old,renewed']);
   await atoll.age('1h');

@@ -49,7 +49,7 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
           drainEscrow(region, { to: flags.to, after, dryRun: flags.apply !== true }),
         );
         const resume = `atoll escrow resume --region ${run.region} --apply`;
-        return showRun(output, run, `${run.region} requests no shares until you run '${resume}'.`);
+        return showRun(output, run, `${run.region} requests no shares until you run ${resume}`);
       }),
     );
   addEndpointOptions(escrow.command('resume').description('let a drained region request escrow again'), {

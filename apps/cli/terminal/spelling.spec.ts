@@ -9,8 +9,13 @@ describe('a text', () => {
   const spelling = { cliName: 'pnpm exec atoll', inputs: ['my atoll dev (2)', 'atoll'] };
 
   it('gets the spelling in each command', () => {
-    expect(spellCommands("atoll status shows it; run 'atoll dev stop', or: atoll verify.", spelling)).toBe(
-      "pnpm exec atoll status shows it; run 'pnpm exec atoll dev stop', or: pnpm exec atoll verify.",
+    expect(
+      spellCommands(
+        `atoll status shows "eu" and eu's leader; run atoll dev stop, or: atoll verify.`,
+        spelling,
+      ),
+    ).toBe(
+      `pnpm exec atoll status shows "eu" and eu's leader; run pnpm exec atoll dev stop, or: pnpm exec atoll verify.`,
     );
   });
 
@@ -20,6 +25,11 @@ describe('a text', () => {
     'projects/atoll dev is missing',
     'old atoll build/schema.ts',
     "--dir 'my atoll dev (2)'",
+    'line 2: expected a number, got "run atoll status"',
+    String.raw`got ["27\" screen","see \"a\" or atoll status"]`,
+    'got "run atoll status, and then…',
+    'got "long…; field "note": got "atoll status"',
+    "'Ann's atoll status' is not a status",
   ])('stays as it is: %s', (text) => expect(spellCommands(text, spelling)).toBe(text));
 });
 

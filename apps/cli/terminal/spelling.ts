@@ -12,6 +12,9 @@ export const commandNames =
 
 const command = String.raw`(?<![\w@/\\.-])atoll(?= (?:${commandNames.join('|')})(?![\w/\\-]|\.\w))`;
 
+/** Quotes enclose a user's value, and never a command. An ellipsis ends the excerpt of a long value. */
+export const quoted = String.raw`(?<!\w)(?:"(?:[^\\\n]|\\.){0,2000}?"(?!\w)|"[^\n]{0,80}…|'[^\n]{0,2000}?'(?!\w))`;
+
 export interface Spelling {
   /** How the user starts the CLI, such as `pnpm exec atoll`. */
   readonly cliName: string;
@@ -24,7 +27,7 @@ export function spellCommands(text: string, { cliName, inputs = [] }: Spelling):
   const kept = [`${cliName} `, ...inputs]
     .filter((input) => input.includes('atoll '))
     .map((input) => input.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
-  const pattern = new RegExp([...kept, command].join('|'), 'g');
+  const pattern = new RegExp([...kept, quoted, command].join('|'), 'g');
   return text.replace(pattern, (found) => (found === 'atoll' ? cliName : found));
 }
 

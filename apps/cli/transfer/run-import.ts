@@ -76,6 +76,9 @@ export async function runImport(
       onPosition: (reached) => (position = reached),
     });
     let hasRepeats = false;
+    let erasedLines = 0;
+    const updates = flags.update === true || mirror !== undefined;
+    const renews = updates && type.expires?.afterHours !== undefined;
     const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
     const summary = (): string =>
       describeCounts(counts) + (mirror === undefined ? '' : `; ${mirror.counts.deleted} deleted`);
@@ -89,23 +92,34 @@ export async function runImport(
       await importEntities(ids.markRepeats(mirror?.complete(input) ?? input), {
         region,
         writer,
-        updates: flags.update === true || mirror !== undefined,
+        updates,
+        renews,
         creates: flags.existing !== true,
         counts,
         async onHeader(line) {
           if (line.kind === 'title') output.warn(describeTitle(line.text));
           else await rejectedFile?.appendFile(line.bytes);
         },
+        onErasedRestored: isRestoring
+          ? ({ number, id }) =>
+              output.warn(`line ${number}: ${excerpt(id)} was erased, and --restoring creates it again`)
+          : undefined,
         onReset: (fields) => mirror?.noteReset(fields),
         async onRejected(lines) {
-          for (const { number, reason } of lines) errors.add(`line ${number}`, reason);
-          const saved = lines.filter(({ isRepeat }) => !isRepeat);
-          hasRepeats ||= saved.length < lines.length;
+          // Each erased id has to be removed from the source, so none is only counted.
+          for (const { number, reason, isErased } of lines)
+            if (isErased) output.warn(`line ${number}: ${reason}`);
+            else errors.add(`line ${number}`, reason);
+          // The file must not become another copy of erased data.
+          const others = lines.filter(({ isErased }) => !isErased);
+          erasedLines += lines.length - others.length;
+          const saved = others.filter(({ isRepeat }) => !isRepeat);
+          hasRepeats ||= saved.length < others.length;
           await rejectedFile?.appendFile(Buffer.concat(saved.map(({ bytes }) => bytes)));
           await output.flush();
         },
       });
-      const found = mirror?.findObjection(counts.rejected);
+      const found = mirror?.findObjection(counts.rejected - erasedLines);
       if (found === undefined) await mirror?.deleteOthers();
       return found;
     })
@@ -130,6 +144,7 @@ export async function runImport(
     };
     output.answer({ ...counts, ...mirrored }, () => {
       output.say(summary());
+      if (renews && counts.unchanged > 0) output.say('equal lines renew the lifetimes of their entities');
       if (mirror) showOmittedFields(mirror, output);
     });
     if (isDryRun) output.say(dryRunNote);

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } 
 import { z } from 'zod';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId, NoResponse } from '@atoll/client';
-import { awaitConvergence, createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
@@ -235,7 +235,6 @@ describe('atoll import', () => {
         'JSON must not nest more than 64 levels',
       ],
       [`{"id":"b3","extra":"${'x'.repeat(9_000_000)}"}`, 'a value has more than'],
-      ['{"id":"b9","title":"\xe4"}', 'the text is not UTF-8'],
     ];
     const badText = bad.map(([line]) => `${line}\n`).join('');
     const input = Buffer.from(`{"id":"before"}\r\n\n${badText}{"id":"after"}`, 'latin1');
@@ -530,7 +529,6 @@ describe('one file that is imported again', () => {
   it.each([
     ['an edit', (id: string) => change(deployment.us, type, id, { field: 'votes', op: 'increment', by: -5 })],
     ['a delete', (id: string) => deployment.us.remove({ type, id }, { mutationId: newMutationId('us') })],
-    ['an erasure', (id: string) => eraseEntity(deployment.us, { type, id, reason: 'asked', dryRun: false })],
   ])('writes after %s, each time', async (id, undo) => {
     for (const region of [deployment.us, deployment.eu, deployment.us]) {
       await importInto(type, [{ id, votes: 5 }], '--update', region);

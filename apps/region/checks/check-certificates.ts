@@ -29,7 +29,7 @@ export async function usedCertificates({
     certificate,
     remedy:
       index === 0
-        ? 'replace the files of ATOLL_TLS, for example with "atoll init --renew"'
+        ? 'replace the files of ATOLL_TLS, for example with atoll init --renew'
         : 'replace the CA in all regions, as docs/reference/settings.md describes',
   }));
   const postgresFile = new URL(postgresUrl).searchParams.get('sslcert');

@@ -46,6 +46,10 @@ const entityTypes = z
           .string()
           .meta({ description: 'As declared; `GET /v1/admin/types` has the current one' }),
         partitionBy: z.strictObject({ idBefore: z.string() }).optional(),
+        expires: z
+          .strictObject({ afterHours: z.number().optional(), at: z.string().optional() })
+          .optional()
+          .meta({ description: 'Either the hours after the last write, or the field with the deadline' }),
         published: z.boolean().optional().meta({
           description: 'True if this process publishes the changes to a public topic; otherwise absent',
         }),

@@ -58,6 +58,10 @@ const getManyRequest = z
           'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The response contains what the client is missing',
         example: { body: '' },
       }),
+    erased: z
+      .boolean()
+      .optional()
+      .meta({ description: 'Adds `erased` to the entities. Not for strong reads' }),
   })
   .refine(({ ids, texts }) => texts === undefined || ids.length === 1, {
     message: 'texts needs exactly one id.',
@@ -268,6 +272,10 @@ export const listed = entity
       )
       .optional()
       .meta({ description: 'The text fields that the request named, even if the entity is deleted' }),
+    erased: z.boolean().optional().meta({
+      description:
+        'Only if the request asks for it: true if the entity is absent because of an erasure, even after its purge; otherwise absent',
+    }),
   })
   .meta({ id: 'ListedEntity' });
 

@@ -55,6 +55,8 @@ export interface ReadManyOptions extends ReadCallOptions {
    * entity then has `texts` with the edits that these documents are missing. The read must have only one id.
    */
   readonly texts?: Readonly<Record<string, string>> | undefined;
+  /** True: an entity that is absent because of an erasure has `erased`, even after its purge. */
+  readonly erased?: boolean | undefined;
 }
 
 /**
@@ -160,7 +162,8 @@ export function callsOver(region: string, send: (call: RouteCall) => Promise<unk
       return readOrMissing(entity, buildCall('GET /v1/entities/:type/:id', parts, options, entity));
     },
     readMany(type, ids, options) {
-      const parts = { path: { type }, body: { ids, texts: options?.texts, select: options?.select } };
+      const { texts, select, erased } = options ?? {};
+      const parts = { path: { type }, body: { ids, texts, select, erased } };
       return request('POST /v1/entities/:type/get', parts, options, { type, id: ids[0] ?? '' });
     },
     list: (type, query, options) => request('GET /v1/entities/:type', { path: { type }, query }, options),

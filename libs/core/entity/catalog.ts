@@ -117,7 +117,7 @@ export function findIncompatibilities(catalog: Catalog, types: EntityTypes): rea
     const option = differingOption(entry.options, type);
     if (option) {
       const [was, is] = [entry.options, type].map((one) => JSON.stringify(one[option] ?? null));
-      const remedy = option === 'consistency' ? "move it with 'atoll type move'" : 'declare a new type';
+      const remedy = option === 'consistency' ? 'move it with atoll type move' : 'declare a new type';
       return `${type.name}: ${option} was ${was} and is ${is}; keep it as it was, and ${remedy}`;
     }
     return declaredFields(type).flatMap(({ name, fieldKey }) => {

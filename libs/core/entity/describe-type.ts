@@ -2,7 +2,8 @@ import type { EntityType } from './entity-type.js';
 
 /** A declared type as JSON for clients, with its policies and value schemas. */
 export function describeType(type: EntityType) {
-  const { name, schemaVersion, onDelete, consistency, partitionBy } = type;
+  const { name, schemaVersion, onDelete, consistency, partitionBy, deadlineField } = type;
+  const afterHours = type.expires && type.historyDays ? type.historyDays * 24 : type.lifetimeHours;
   const fields = [...type.fields].map(
     ([field, { policy, fallback = null, isRequired, references, claims }]) =>
       [
@@ -33,6 +34,8 @@ export function describeType(type: EntityType) {
     onDelete,
     consistency,
     ...(partitionBy && { partitionBy: { idBefore: partitionBy.idBefore } }),
+    ...(afterHours !== undefined && { expires: { afterHours } }),
+    ...(deadlineField !== undefined && { expires: { at: deadlineField } }),
     ...(type.publish && { published: true }),
     fields: Object.fromEntries(fields),
     indexes: Object.fromEntries(indexes),

@@ -43,6 +43,8 @@ export interface PolicyDetails {
    * filters have no bounds.
    */
   readonly isRanked?: true;
+  /** True if the value is the highest number that was written, which suits a deadline. */
+  readonly keepsHighest?: true;
   /** True if two equal operations can have twice the effect of one. */
   readonly addsUp: boolean;
   /**

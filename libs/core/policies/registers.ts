@@ -15,8 +15,14 @@ import { excerpt, expected, onlyMoves } from './unreachable-value.js';
 export const registers = {
   'last-writer-wins': lastWriterWinsDetails,
   'multi-value': multiValueDetails,
-  'max-register': () =>
-    extremumDetails(highest, { summary: 'The highest value stays', label: 'Raise to', direction: 'rises' }),
+  'max-register': (): PolicyDetails => ({
+    ...extremumDetails(highest, {
+      summary: 'The highest value stays',
+      label: 'Raise to',
+      direction: 'rises',
+    }),
+    keepsHighest: true,
+  }),
   'min-register': () =>
     extremumDetails(lowest, { summary: 'The lowest value stays', label: 'Lower to', direction: 'falls' }),
   'ordered-status': orderedStatusDetails,

@@ -326,14 +326,14 @@ function regionIsAlive(region: string): OperatingError {
 function regionIsNotRemoved(region: string, where: string): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `region ${region} is not known to be removed in ${where}, so its sales can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
+    `region ${region} is not known to be removed in ${where}, so its sales can still arrive. First run atoll region remove ${region} --apply until all other regions continue without it`,
   );
 }
 
 function otherRegionRevokes(first: string, isConfigured: boolean): OperatingError {
   const advice = isConfigured
     ? `Run the command with '--region ${first}'`
-    : `It is not in the settings. If it was closed for good, run 'atoll region remove ${first} --apply'`;
+    : `It is not in the settings. If it was closed for good, run atoll region remove ${first} --apply`;
   return new OperatingError(
     'precondition_failed',
     `only ${first} can revoke escrow, because it is the first region by name that is not removed. ${advice}`,
@@ -343,7 +343,7 @@ function otherRegionRevokes(first: string, isConfigured: boolean): OperatingErro
 function eventsAreUnapplied(region: string, shard: number): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `shard ${shard} has pending or quarantined events of the removed region ${region}, which may spend its units. See 'atoll status', and retry when they are applied`,
+    `shard ${shard} has pending or quarantined events of the removed region ${region}, which may spend its units. See atoll status, and retry when they are applied`,
   );
 }
 

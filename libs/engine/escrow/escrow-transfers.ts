@@ -611,7 +611,7 @@ function describeResults({ results }: Shortage, { closed }: EscrowSupply): strin
   const responses = [...results].map(([region, result]) => `${region} ${result}`).join(', ');
   const advice = closed.map(
     ({ region, balance }) =>
-      ` ${region} still holds ${balance}, but is not in the settings. If it was closed for good, run 'atoll region remove ${region}', and then 'atoll escrow revoke --from ${region}'.`,
+      ` ${region} still holds ${balance}, but is not in the settings. If it was closed for good, run atoll region remove ${region}, and then atoll escrow revoke --from ${region}.`,
   );
   return (responses === '' ? '' : ` Responses to requests for escrow: ${responses}.`) + advice.join('');
 }

@@ -16,6 +16,7 @@ import type { MutationRow } from '../ports/stores/mutation-store.js';
 import type { ShardStore, UnappliedRow } from '../ports/stores/shard-store.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { findLostWrites } from './find-lost-writes.js';
+import type { ReadOutcome } from './read-result.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 /*
@@ -167,6 +168,18 @@ export class EventHistory {
       untilMillis,
     );
     return millis > 0 ? millis : undefined;
+  }
+
+  /**
+   * The ids of the reads whose entity is absent because of an erasure. After a purge, only the audit entry
+   * shows that. So an id that was erased, created again and then purged counts as erased too.
+   */
+  async erasedAmong(type: string, reads: readonly ReadOutcome[]): Promise<ReadonlySet<string>> {
+    const idsOf = (wanted: ReadOutcome['absence']): string[] =>
+      reads.flatMap(({ entity, absence }) => (absence === wanted ? entity.id : []));
+    const unwritten = idsOf('unwritten');
+    const purged = unwritten.length === 0 ? [] : await this.context.log.erasures.erasedIds(type, unwritten);
+    return new Set([...idsOf('erased'), ...purged]);
   }
 
   /**

@@ -193,7 +193,7 @@ export class StatusReader {
     const { log, identity } = this.context;
     if ((await this.orErrorIfSlow(log.ownership.isDrained())) !== true) return [];
     const problem = 'it is drained, so it gets no units to sell during a network partition';
-    const remedy = `after the maintenance, run 'atoll escrow resume --region ${identity.region} --apply'`;
+    const remedy = `after the maintenance, run atoll escrow resume --region ${identity.region} --apply`;
     return [{ subject: 'escrow', severity: 'warning', problem, remedy }];
   }
 

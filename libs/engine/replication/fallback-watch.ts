@@ -147,13 +147,13 @@ export class FallbackWatch {
       return {
         kind: 'error',
         text: `${region} cannot read its Kafka: ${transport.readFailure?.() ?? 'no broker responds'}`,
-        remedy: `check the brokers of ${region}, and run 'atoll doctor' there`,
+        remedy: `check the brokers of ${region}, and run atoll doctor there`,
       };
     if (publishFailure !== undefined)
       return {
         kind: 'error',
         text: `${origin} cannot publish to the Kafka of ${region}: ${publishFailure}`,
-        remedy: `check the brokers of ${region} and the network to them, and run 'atoll doctor' in ${origin}`,
+        remedy: `check the brokers of ${region} and the network to them, and run atoll doctor in ${origin}`,
       };
     if (!this.parts.peerTracker.isAlive(origin))
       return {

@@ -105,6 +105,22 @@ describe('a deleted entity', () => {
     expect(database('us').shard(0).lastSeq, 'a record that closes nothing').toBe(lastSeq);
   });
 
+  it('counts as erased after its purge only if it was erased', async () => {
+    const { world, bury, untilPurged, read } = await start();
+    const refs = [a, { type: 'likes', id: 'b' }, { type: 'likes', id: 'never' }];
+    await bury(a, 'erase');
+    await bury(refs[1]);
+    await untilPurged();
+    await untilPurged(regions, 'likes/b');
+    for (const region of regions) {
+      const reads = [];
+      for (const ref of refs) reads.push(await read(region, ref));
+      expect(await world.run(world.region(region).history.erasedAmong('likes', reads))).toEqual(
+        new Set(['a']),
+      );
+    }
+  });
+
   it('is purged if its type gets expires later', async () => {
     const releases = new Map<string, typeof expiring>();
     const { world, bury, database, hasRow } = await start({ releases });

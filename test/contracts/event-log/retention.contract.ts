@@ -68,6 +68,8 @@ export function retentionContract(opened: Opened): void {
       { event, completedMillis: expect.any(Number) },
     ]);
     expect(await log.erasures.erasuresOf(cart('2'))).toEqual([]);
+    expect(await log.erasures.erasedIds('cart', ['2', '1', '"ü\\'])).toEqual(new Set(['1']));
+    expect(await log.erasures.erasedIds('order', ['1'])).toEqual(new Set());
   });
 
   test('leaves kept events until a later base snapshot, and a checkpoint that is ahead', async () => {

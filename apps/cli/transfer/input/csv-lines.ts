@@ -1,10 +1,16 @@
-import { isUtf8 } from 'node:buffer';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { usage } from '../../terminal/exit.js';
 import { cellReaderOf, type CellReader } from './csv-cells.js';
 import { openCsvTable, type Cell, type Row, type Separator } from './csv-rows.js';
-import { BadLine, brokenRow, readLine, type InputFormat, type InputLine } from './input-lines.js';
+import {
+  BadLine,
+  brokenRow,
+  readLine,
+  requireUtf8,
+  type InputFormat,
+  type InputLine,
+} from './input-lines.js';
 
 interface Column {
   readonly index: number;
@@ -34,7 +40,7 @@ const isEmpty = (cell: Cell | undefined): boolean => cell?.text.trim() === '';
 /**
  * Reads CSV with a header. Skips rows without values.
  *
- * @throws CommandFailed if the header does not fit the type, or a row is broken or too long
+ * @throws CommandFailed if the header does not fit the type, or a row is broken, too long or not UTF-8
  */
 export async function* readCsvLines(
   input: AsyncIterable<Buffer>,
@@ -50,6 +56,7 @@ export async function* readCsvLines(
   if (title.trim() !== '') yield { number: 1, bytes: Buffer.from(title), kind: 'title', text: title };
   let header: Header | undefined;
   for await (const row of rows) {
+    requireUtf8(row);
     if (row.cells.every(isEmpty)) continue;
     if (separator === '\t') checkQuotesBetweenTabs(row, format);
     if (header) yield readRow(row, header);
@@ -67,10 +74,7 @@ function checkQuotesBetweenTabs({ number, bytes, cells }: Row, { spellings }: In
     const mayHaveRows = spellings.backslash === undefined && text.includes('\t') && /[\r\n]/.test(text);
     // The parser keeps the first quote of `"a" b`, but still joins doubled ones.
     const isAltered =
-      text.startsWith('"') &&
-      isUtf8(bytes) &&
-      !bytes.includes(text) &&
-      !bytes.includes(text.replaceAll('"', '""'));
+      text.startsWith('"') && !bytes.includes(text) && !bytes.includes(text.replaceAll('"', '""'));
     if (mayHaveRows || isAltered)
       throw brokenRow(
         number,

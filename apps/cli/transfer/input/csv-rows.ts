@@ -2,7 +2,7 @@ import { CsvError, parse, type Options } from 'csv-parse';
 import { parse as parseAll } from 'csv-parse/sync';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { usage } from '../../terminal/exit.js';
-import { brokenRow, rejectUtf16, type InputFormat, type RawLine } from './input-lines.js';
+import { brokenRow, rejectUtf16, requireUtf8, type InputFormat, type RawLine } from './input-lines.js';
 import { UnreadBytes } from './unread-bytes.js';
 
 const separators = [',', ';', '\t'] as const;
@@ -70,6 +70,7 @@ export async function openCsvTable(
     yield head.subarray(start);
     yield* { [Symbol.asyncIterator]: () => rest };
   }
+  requireUtf8({ number: 1, bytes: head.subarray(0, start) });
   const title = head.toString('utf8', 0, start);
   // Most programs that write tabs do not quote. The text format of Postgres and MySQL never does.
   const quoting = { relax_quotes: separator === '\t', quote: spellings.backslash === 'escape' ? null : '"' };

@@ -88,7 +88,6 @@ export function readLine(line: RawLine, readId: () => Json, readFields: () => Js
   const { number, bytes } = line;
   let id: string | undefined;
   try {
-    if (!isUtf8(bytes)) throw new BadLine('the text is not UTF-8; save the file in that encoding');
     id = checkId(readId());
     return { number, bytes, kind: 'entity', id, value: readFields() };
   } catch (error) {
@@ -103,6 +102,18 @@ function checkId(id: Json): string {
   const [issue] = entityId.safeParse(id).error?.issues ?? [];
   if (issue) throw new BadLine(`the id ${excerpt(id)}: ${issue.message}`);
   return id;
+}
+
+/**
+ * The encoding belongs to the file, so one wrong line ends the import. A short line in another encoding can
+ * be valid UTF-8 by chance: 谢英 in GBK is лӢ.
+ */
+export function requireUtf8({ number, bytes }: RawLine): void {
+  if (!isUtf8(bytes))
+    throw new CommandFailed(
+      exitCodes.failedCheck,
+      `line ${number}: the text is not UTF-8\nSave the file as "CSV UTF-8", or convert it from its encoding, as in: iconv -f GBK -t UTF-8`,
+    );
 }
 
 /** PowerShell may have replaced characters while it converted an export, so it is not converted back. */

@@ -12,6 +12,7 @@ import {
   checkNumbers,
   readLine,
   rejectUtf16,
+  requireUtf8,
   tryJson,
   type InputFormat,
   type InputLine,
@@ -38,6 +39,7 @@ export async function* readJsonLines(
     const text = decoder.decode(line.bytes).trim();
     if (text === '') continue;
     if (isFirst) rejectOtherFormats(line, text);
+    requireUtf8(line);
     const json = tryJson(text);
     if (json instanceof SyntaxError) {
       const advice = `write one object per line, as jq -c does${isFirst ? ', or add --csv' : ''}`;

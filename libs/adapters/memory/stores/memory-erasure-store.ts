@@ -16,6 +16,14 @@ export class MemoryErasureStore implements ErasureStore {
       .sort((a, b) => compareDots(a.event.dot, b.event.dot));
   }
 
+  async erasedIds(type: string, ids: readonly string[]): Promise<ReadonlySet<string>> {
+    const erased = this.database.shards
+      .flatMap(({ erasures }) => [...erasures.values()])
+      .flatMap(({ event: { entity } }) => (entity.type === type ? entity.id : []));
+    const asked = new Set(ids);
+    return new Set(erased.filter((id) => asked.has(id)));
+  }
+
   async openErasures({ shard, actor, from, to }: StreamPart, limit: number): Promise<readonly ErasureRow[]> {
     return [...this.database.shard(shard).erasures.values()]
       .filter(({ completedMillis }) => completedMillis === null)

@@ -112,7 +112,7 @@ async function inspectContent(
     problems.push(
       error(
         `the region cannot serve: ${found.loss}`,
-        `start it, and run "atoll region join ${options.region}"`,
+        `start it, and run atoll region join ${options.region}`,
       ),
     );
   const unreadable = options.types ? findIncompatibilities(await readCatalog(client), options.types) : [];

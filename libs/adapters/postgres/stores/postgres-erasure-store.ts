@@ -19,6 +19,13 @@ const readOfEntity: Statement = {
   text: `${selectErasures} where entity_type = $1 and entity_id = $2 order by actor, seq`,
 };
 
+const readErasedIds: Statement = {
+  name: 'atoll_erased_ids',
+  text: `
+    select asked.id from json_array_elements_text($2::text::json) as asked (id)
+    cross join lateral (select from atoll.erasure where entity_type = $1 and entity_id = asked.id limit 1) as found`,
+};
+
 const readOpen: Statement = {
   name: 'atoll_open_erasures',
   text: `${selectErasures}
@@ -52,6 +59,11 @@ export class PostgresErasureStore implements ErasureStore {
 
   async erasuresOf({ type, id }: EntityRef): Promise<readonly ErasureRow[]> {
     return (await this.context.reads.run(readOfEntity, [type, id])).map(readRow);
+  }
+
+  async erasedIds(type: string, ids: readonly string[]): Promise<ReadonlySet<string>> {
+    const rows = await this.context.reads.run(readErasedIds, [type, JSON.stringify(ids)]);
+    return new Set(rows.map(([id]) => id as string));
   }
 
   async openErasures({ shard, actor, from, to }: StreamPart, limit: number): Promise<readonly ErasureRow[]> {

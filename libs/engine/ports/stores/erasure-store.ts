@@ -20,6 +20,8 @@ export interface ErasureRow {
 export interface ErasureStore {
   /** The erasures of an entity, ordered by actor and sequence number. */
   erasuresOf(entity: EntityRef): Promise<readonly ErasureRow[]>;
+  /** The ids that have an erasure. */
+  erasedIds(type: string, ids: readonly string[]): Promise<ReadonlySet<string>>;
   /** The next erasures of a stream that are not completed, in order. */
   openErasures(part: StreamPart, limit: number): Promise<readonly ErasureRow[]>;
   completeErasure(owner: OwnedShard, dot: Dot): Promise<void>;
