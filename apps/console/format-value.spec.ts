@@ -1,23 +1,29 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { Json } from '@atoll/api/types.js';
-import { formatField, formatFields, formatId, formatJson, formatValue } from './format-value.js';
+import { formatField, formatFields, formatJson, formatPlain, formatValue } from './format-value.js';
 
-it.each(['Room A', '10:00', 'a & b', 'Zürich', '東京', '👨‍👩‍👧 ❤️', 'order'])(
-  'shows %s without quotes',
-  (text) => {
-    expect(formatValue(text)).toBe(text);
-  },
-);
+it.each([
+  'Room A',
+  '10:00',
+  'a & b',
+  'Zürich',
+  '東京',
+  '👨‍👩‍👧 ❤️',
+  'order',
+  '27" screen',
+  'C:\\new',
+  'a\u00a0b ',
+])('shows %s without quotes', (text) => {
+  expect(formatValue(text)).toBe(text);
+});
 
-it('shows values that look alike as different texts of visible characters', () => {
+it('shows values that look alike as different texts', () => {
   const values: readonly Json[] = [
     ...[5, '5', true, 'true', null, 'null', '', ' ', '""', [], '[]', {}, '{}', ['a'], 'a', '"a"', '–'],
-    ...['a ', 'a\n', 'a\u200b', 'a\u00a0', 'a\u202e', '\u00e9', 'e\u0301', '\ud800', '\ufffd'],
+    ...['"5"', '""5""'],
   ];
-  const texts = values.map(formatValue);
-  expect(new Set(texts.map((text) => text.normalize())).size).toBe(values.length);
-  expect(texts.filter((text) => /\p{C}|\u00a0|^ | $/u.test(text))).toEqual([]);
+  expect(new Set(values.map(formatValue)).size).toBe(values.length);
 });
 
 it('keeps the elements of a set, and siblings, apart', () => {
@@ -32,8 +38,8 @@ it('shows the fields of a value that are set', () => {
   expect(formatFields({ coupon: null })).toBe('–');
 });
 
-it('quotes an id only if a character would be invisible', () => {
-  expect(['42', 'a, b', 'trail ', 'a\nb'].map(formatId)).toEqual(['42', 'a, b', '"trail "', '"a\\nb"']);
+it('quotes an option only if a character would be invisible', () => {
+  expect(['42', 'a, b', 'trail ', 'a\nb'].map(formatPlain)).toEqual(['42', 'a, b', '"trail "', '"a\\nb"']);
 });
 
 it('shows JSON that gives the same string again', async () => {

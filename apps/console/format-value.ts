@@ -1,9 +1,10 @@
 /**
- * Ids, keys and values for display. Different ones look different: a string has no quotes only if it cannot
- * be mistaken for anything else, and everything else is JSON.
+ * Ids, keys and values for display. A string has its stored characters, and `Text` marks the invisible ones.
+ * A value has quotes only if it could be mistaken for something else. Everything but a string is JSON.
  */
 import { signal } from '@preact/signals';
 import type { Json, JsonObject } from '@atoll/api/types.js';
+import type { Notation } from '@atoll/cli/console/describe-history.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import type { PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 
@@ -14,7 +15,7 @@ export const showsJson = signal(false);
 export const missing = '–';
 
 /** An emoji, which can contain joiners, or a character that is invisible or looks like a space. */
-const emojiOrInvisible = new RegExp(String.raw`(\p{RGI_Emoji})|[[\p{C}\p{Z}\p{DI}]--[ ]]`, 'gv');
+export const emojiOrInvisible = new RegExp(String.raw`(\p{RGI_Emoji})|[[\p{C}\p{Z}\p{DI}]--[ ]]`, 'gv');
 
 const escapeUnits = (text: string): string =>
   text.replace(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
@@ -30,31 +31,40 @@ export function formatJson(value: Json): string {
   );
 }
 
-/** Quotes a string if it has an escape, a space that a reader cannot see, or a match of `ambiguous`. */
-function quoteIfNeeded(text: string, ambiguous?: RegExp): string {
+/** For a place that cannot have styles, such as an option: JSON if a character would be invisible. */
+export function formatPlain(text: string): string {
   const json = formatJson(text);
-  const isPlain = json === `"${text}"` && !/^$|^ | $| {2}/.test(text) && ambiguous?.test(text) !== true;
-  return isPlain ? text : json;
+  return json.replace(/\\(["\\])/g, '$1') === `"${text}"` && !/^$|^[ "]| $| {2}/.test(text) ? text : json;
 }
 
-export const formatId = (id: string): string => quoteIfNeeded(id);
-
 /** `cart/42` */
-export const formatEntity = (type: string, id: string): string => `${type}/${formatId(id)}`;
+export const formatEntity = (type: string, id: string): string => `${type}/${id}`;
 
 /** The key of a map. Its value can follow after a space. */
-export const formatKey = (key: string): string => quoteIfNeeded(key, /[ ,›]/);
+export const formatKey = (key: string): string => (/^$|[ ,›]/.test(key) ? `"${key}"` : key);
 
 /** What reads as another type of JSON, as several values, or as a word that the screens use for no value. */
 const ambiguousValue =
-  /^(?:-?\d+(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|deleted|–|\?)$|^[[{]|,|(?:^| )or(?: |$)/;
+  /^(?:-?\d+(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|deleted|–|\?|"[^]*"|)$|^[[{]|,|(?:^| )or(?: |$)/;
 
 /** One value, such as that of a register, or an element of a set. */
 export function formatValue(value: Json): string {
-  return typeof value === 'string' && !showsJson.value
-    ? quoteIfNeeded(value, ambiguousValue)
-    : formatJson(value);
+  if (typeof value !== 'string' || showsJson.value) return formatJson(value);
+  return ambiguousValue.test(value) ? `"${value}"` : value;
 }
+
+/** The string of a text that is one value with the quotes of `formatValue`; else `undefined`. */
+export function withoutQuotes(text: string): string | undefined {
+  const inner = text.slice(1, -1);
+  const isOne = !showsJson.value && formatValue(inner) === text && !/", "|" or "/.test(text);
+  return isOne && text !== '' ? inner : undefined;
+}
+
+export const notation = (): Notation => ({
+  key: formatKey,
+  value: formatValue,
+  change: showsJson.value ? formatJson : undefined,
+});
 
 /** The value of a field, or of an entry of a map. A set is a list, and siblings are alternatives. */
 export function formatField({ kind }: Pick<PolicyDefinition, 'kind'>, value: Json | undefined): string {

@@ -1,4 +1,5 @@
 import { useLayoutEffect, useMemo } from 'preact/hooks';
+import { pageSizeMax } from '@atoll/api/limits.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { historyEntry } from './navigation.js';
 
@@ -19,15 +20,19 @@ const scrollers = (): readonly Element[] => [
  * the rows arrive later, and only the first page of them.
  *
  * @param rows the number of loaded rows; `undefined` until the first page has arrived
- * @param readMore loads the next page; `undefined` if there is none
+ * @param readMore loads the next page, with this many rows; `undefined` if there is none
  */
-export function useListPlace(rows: number | undefined, readMore: (() => void) | undefined): void {
+export function useListPlace(
+  rows: number | undefined,
+  readMore: ((count: number) => void) | undefined,
+): void {
   const entry = historyEntry.value;
   const restoring = useMemo(() => ({ place: readPlace(entry) }), [entry]);
   useLayoutEffect(() => {
     if (rows === undefined) return undefined;
     const { place } = restoring;
-    if (place !== undefined && rows < place.rows && readMore !== undefined) return void readMore();
+    if (place !== undefined && rows < place.rows && readMore !== undefined)
+      return void readMore(Math.min(place.rows - rows, pageSizeMax));
     restoring.place = undefined;
     for (const [index, [left, top]] of place?.offsets.entries() ?? [])
       scrollers()[index]?.scrollTo(left, top);

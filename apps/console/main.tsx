@@ -18,6 +18,7 @@ import { PlayScreen } from './play/play-screen.js';
 import { isTourSchema } from './play/situations.js';
 import { readAnywhere, retryMillis } from './region-reads.js';
 import { RegionsScreen } from './regions/regions-screen.js';
+import { copyExactly } from './text.js';
 
 interface Known extends ConsoleInfo {
   readonly types: readonly EntityTypeDescription[];
@@ -221,4 +222,5 @@ function NeedsRole({ name }: { readonly name: string }) {
 }
 
 guardDoubleClicks();
+copyExactly();
 render(<Console />, document.body);

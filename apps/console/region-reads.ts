@@ -41,7 +41,7 @@ function withinHeadStart<Body>(request: Promise<Body>): Promise<Body | undefined
 }
 
 /** An entity as a client of this region reads it. `value` is `null` if the entity does not exist there. */
-export type EntityHere = Pick<EntityRead, 'value' | 'version'>;
+export type EntityHere = Pick<EntityRead, 'value' | 'version' | 'seen'>;
 
 export async function readEntity(
   region: string,
@@ -50,7 +50,7 @@ export async function readEntity(
 ): Promise<EntityHere> {
   // A read of one entity that does not exist has status 404, which browsers log as an error.
   const { entities } = await clientOf(region).readMany(type, [id], options);
-  return entities[0] ?? { value: null, version: '-' };
+  return entities[0] ?? { value: null, version: '-', seen: {} };
 }
 
 /** The next page that has something to show, or the last page. */

@@ -10,6 +10,7 @@ import type {
   HistoryEntry,
   WriteResult,
 } from '@atoll/api/types.js';
+import { describeEntry, describeOutcome } from '../console/describe-history.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { formatEntity, formatId } from '../terminal/printable.js';
@@ -325,18 +326,18 @@ function showHistory(entries: readonly HistoryEntry[], output: Output): void {
   });
 }
 
-function changeText({ kind, changes, event, metadata }: HistoryEntry): string {
-  const parts =
-    kind === 'update' ? changes.map(({ field, change }) => `${field} ${JSON.stringify(change)}`) : [kind];
+function changeText(entry: HistoryEntry): string {
+  const { event, metadata } = entry;
+  const parts = [describeEntry(entry, { key: formatId, value: (value) => JSON.stringify(value) })];
   if (event) parts.push(`event ${event.name} ${JSON.stringify(event.data)}`);
   if (metadata) parts.push(`metadata ${JSON.stringify(metadata)}`);
   return parts.join(', ');
 }
 
-function mergedText({ state, reason, lost, met }: HistoryEntry): string {
+function mergedText(entry: HistoryEntry): string {
+  const { state, met } = entry;
   return [
-    reason === null ? state : `${state} (${reason})`,
-    ...(lost ? ['lost'] : []),
+    describeOutcome(entry) || state,
     ...(met.length > 0 ? [`met a conflict at ${met.map(placeText).join(', ')}`] : []),
   ].join('; ');
 }

@@ -40,18 +40,18 @@ export class ConflictList {
   }
 
   /** Reads pages until the list has grown. */
-  async readMore(): Promise<void> {
+  async readMore(limit = conflictsPerPage): Promise<void> {
     const size = this.known.value?.size;
     while (this.next.value !== null && this.known.value?.size === size) {
-      await this.read(this.next.value);
+      await this.read(this.next.value, limit);
       if (this.problem.value !== undefined) return;
     }
   }
 
-  private async read(after: string | undefined): Promise<void> {
+  private async read(after: string | undefined, limit = conflictsPerPage): Promise<void> {
     const isNewest = this.responses.request();
     try {
-      const query = { ...this.filter, limit: conflictsPerPage, after };
+      const query = { ...this.filter, limit, after };
       const page = await readAnywhere(
         this.regions,
         ({ region }, signal) => readConflicts(region, query, { signal }),

@@ -4,7 +4,7 @@ import type { Conflict, ConflictSide, EntityTypeDescription } from '@atoll/api/t
 import { AtollError, restoreSide } from '@atoll/client/admin';
 import { callerName, formatCount, formatMoment, shorten } from '../format.js';
 import { formatEntity } from '../format-value.js';
-import { LongText } from '../long-text.js';
+import { LongText, Text } from '../text.js';
 import { Link, pathTo } from '../navigation.js';
 import { readEntity, type EntityHere } from '../region-reads.js';
 import { Scrolling } from '../scrolling.js';
@@ -17,7 +17,7 @@ import {
   keyOf,
   sidesOf,
 } from './describe-conflict.js';
-import { prepareRestoration, readOpen, type Restored } from './restore.js';
+import { isInEffect, prepareRestoration, readOpen, type Restored } from './restore.js';
 
 interface ConflictTableProps {
   readonly conflicts: readonly Conflict[];
@@ -131,8 +131,14 @@ export function ConflictTable({
                     </td>
                   )}
                   <th scope="row">
-                    {present ? place : <Link href={pathTo(type, entityId)}>{name}</Link>}
-                    <small>{!present ? place : metBy === null ? 'open' : 'past'}</small>
+                    {present ? (
+                      <Text text={place} />
+                    ) : (
+                      <Link href={pathTo(type, entityId)}>
+                        <Text text={name} />
+                      </Link>
+                    )}
+                    <small>{!present ? <Text text={place} /> : metBy === null ? 'open' : 'past'}</small>
                   </th>
                   {[true, false].map((isKept) => (
                     <td key={isKept} data-label={isKept ? 'Kept' : 'Lost'}>
@@ -145,7 +151,9 @@ export function ConflictTable({
                               side={side}
                               text={describeSide(side, conflict)}
                               regions={regions}
-                              isRestored={result?.isRestored === true}
+                              isRestored={
+                                result?.isRestored === true || isInEffect(writable, conflict, side, present)
+                              }
                               onRestore={
                                 offered(conflict).includes(side)
                                   ? () => void restoreAll([[conflict, side]])

@@ -7,6 +7,7 @@ import { go, Link, search } from '../navigation.js';
 import { useIsLate } from '../use-is-late.js';
 import type { ConflictCounts } from './conflict-counts.js';
 import type { ConflictList } from './conflict-list.js';
+import { Text } from '../text.js';
 import { ConflictTable } from './conflict-table.js';
 import { Decision } from './decision.js';
 import { addressOf, describePlace, describeSide, keyOf, placeIn, sidesOf } from './describe-conflict.js';
@@ -122,8 +123,14 @@ function ForUsers({ types, regions, counts, canWrite, hasPlay, source }: SourceP
             {conflicts.map((conflict) => (
               <li key={addressOf(conflict)}>
                 <Link href={addressOf(conflict)} isCurrent={conflict === listed}>
-                  <span>{formatEntity(conflict.type, conflict.entityId)}</span>
-                  <small>{shorten(decided.value.get(keyOf(conflict)) ?? summarize(conflict, regions))}</small>
+                  <span>
+                    <Text text={formatEntity(conflict.type, conflict.entityId)} />
+                  </span>
+                  <small>
+                    <Text
+                      text={shorten(decided.value.get(keyOf(conflict)) ?? summarize(conflict, regions))}
+                    />
+                  </small>
                 </Link>
               </li>
             ))}

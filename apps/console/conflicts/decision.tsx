@@ -5,7 +5,7 @@ import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { callerName, formatList, formatMoment, shorten } from '../format.js';
 import { formatEntity, formatFields, formatValue } from '../format-value.js';
 import { useKeys } from '../keys.js';
-import { LongText } from '../long-text.js';
+import { LongText, Text } from '../text.js';
 import { Link, pathTo } from '../navigation.js';
 import { DecisionView, type Choice } from './decision-view.js';
 import { describePlace, isOfText, sidesOf, type EntityPlace } from './describe-conflict.js';
@@ -37,7 +37,11 @@ export function Decision(props: DecisionProps) {
   const numbered = choices.map((choice, index) => [String(index + 1), () => decide(choice)] as const);
   useKeys(canWrite ? Object.fromEntries(numbered) : {});
   const policy = description.fields[field]?.policy ?? null;
-  const entityLink = <Link href={pathTo(type, entityId)}>{formatEntity(type, entityId)}</Link>;
+  const entityLink = (
+    <Link href={pathTo(type, entityId)}>
+      <Text text={formatEntity(type, entityId)} />
+    </Link>
+  );
   const problem = view.problem.value !== '' && <p role="alert">{view.problem.value}</p>;
   const loaded = view.loaded.value;
   if (loaded === undefined) return <>{problem}</>;
@@ -53,14 +57,20 @@ export function Decision(props: DecisionProps) {
   return (
     <>
       <h2>
-        {field === '*' ? 'Deleted or edited?' : `${shorten(choices.map(({ text }) => text).join(' or '))}?`}
+        <Text
+          text={
+            field === '*' ? 'Deleted or edited?' : `${shorten(choices.map(({ text }) => text).join(' or '))}?`
+          }
+        />
       </h2>
       <p class="lead">
         <Story conflict={loaded.conflict} regions={regions} />
       </p>
       <p class="lead one-line" role="status">
         {decided !== undefined ? (
-          <strong>Decided: {shorten(decided)}.</strong>
+          <strong>
+            Decided: <Text text={shorten(decided)} />.
+          </strong>
         ) : (
           field !== '*' &&
           `Until someone decides, readers get ${isOfText(loaded.conflict) ? 'a merge of these texts' : 'all values'}.`
@@ -68,7 +78,10 @@ export function Decision(props: DecisionProps) {
       </p>
       {view.before.value !== undefined && (
         <Fork regions={regions} choices={choices}>
-          {choices.length > 2 ? 'All' : 'Both'} had seen <strong>{shorten(view.before.value)}</strong>
+          {choices.length > 2 ? 'All' : 'Both'} had seen{' '}
+          <strong>
+            <Text text={shorten(view.before.value)} />
+          </strong>
         </Fork>
       )}
       <div class="choices">
@@ -87,7 +100,7 @@ export function Decision(props: DecisionProps) {
                 aria-keyshortcuts={String(index + 1)}
                 onClick={() => decide(choice)}
               >
-                {shorten(choice.action)} <kbd>{index + 1}</kbd>
+                <Text text={shorten(choice.action)} /> <kbd>{index + 1}</kbd>
               </button>
             )}
           </section>
@@ -122,7 +135,7 @@ export function Decision(props: DecisionProps) {
 /** Explains the conflict in two sentences. */
 function Story({ conflict, regions }: { readonly conflict: Conflict; readonly regions: readonly string[] }) {
   const { type, entityId, field, removed } = conflict;
-  const name = formatEntity(type, entityId);
+  const name = <Text text={formatEntity(type, entityId)} />;
   const regionsOf = (wanted: 'update' | 'delete'): ReadonlySet<string> =>
     new Set(sidesOf(conflict, regions).flatMap(({ kind, region }) => (kind === wanted ? [region] : [])));
   const writers = regionsOf('update');
@@ -131,7 +144,7 @@ function Story({ conflict, regions }: { readonly conflict: Conflict; readonly re
       <>
         {formatList(regionsOf('delete'))} deleted <strong>{name}</strong> while {formatList(writers)} edited
         it. The edit brought it back
-        {removed && `, without what the delete removed: ${shorten(formatFields(removed))}`}.
+        {removed && <Text text={`, without what the delete removed: ${shorten(formatFields(removed))}`} />}.
       </>
     );
   }
@@ -139,8 +152,11 @@ function Story({ conflict, regions }: { readonly conflict: Conflict; readonly re
   return (
     <>
       {writers.size === 1 && 'Clients in '}
-      {formatList(writers)} set <strong>{shorten(describePlace(conflict))}</strong> of {name} without seeing{' '}
-      {others}.
+      {formatList(writers)} set{' '}
+      <strong>
+        <Text text={shorten(describePlace(conflict))} />
+      </strong>{' '}
+      of {name} without seeing {others}.
     </>
   );
 }

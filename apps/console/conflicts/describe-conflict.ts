@@ -1,9 +1,9 @@
 import type { Conflict, ConflictPlace, ConflictSide, Json } from '@atoll/api/types.js';
+import { describeChange } from '@atoll/cli/console/describe-history.js';
 import { savedTextOf } from '@atoll/client/admin';
 import { isObject } from '@atoll/core/encoding/json.js';
-import { describeChange } from '../entities/describe-change.js';
 import { formatAge } from '../format.js';
-import { formatKey, formatValue } from '../format-value.js';
+import { formatKey, formatValue, notation } from '../format-value.js';
 
 /** A place of an entity. It has at most one open conflict. */
 export type EntityPlace = Pick<Conflict, 'type' | 'entityId' | 'field' | 'path'>;
@@ -38,7 +38,7 @@ export const describePlace = ({ field, path }: ConflictPlace): string =>
 export function describeSide(side: ConflictSide, place: ConflictPlace): string {
   if (side.kind === 'delete') return 'deleted';
   if (place.field === '*')
-    return side.changes.map(({ field, change }) => describeChange(field, change)).join(', ');
+    return side.changes.map(({ field, change }) => describeChange(field, change, notation())).join(', ');
   const text = savedTextOf(place, side);
   return text === undefined ? describeWrite(innerChange(side)) : formatValue(text);
 }
@@ -46,7 +46,7 @@ export function describeSide(side: ConflictSide, place: ConflictPlace): string {
 /** Describes a change of one place. A write of a register is its value, even as JSON. */
 export function describeWrite(change: Json): string {
   const value = isObject(change) ? change['value'] : undefined;
-  return value === undefined ? describeChange('', change) : formatValue(value);
+  return value === undefined ? describeChange('', change, notation()) : formatValue(value);
 }
 
 /** @param regions in the order in which every screen shows them */

@@ -1,15 +1,27 @@
-import type { Conflict, EntityTypeDescription, JsonObject, WriteResult } from '@atoll/api/types.js';
+import type {
+  Conflict,
+  ConflictSide,
+  EntityTypeDescription,
+  JsonObject,
+  WriteResult,
+} from '@atoll/api/types.js';
 import {
   AtollError,
   conditionOfRestore,
   fieldsOfPastRestore,
   fitToRelease,
   newMutationId,
+  restoreSide,
+  savedTextOf,
   unchangedFieldsInBrowser,
   type Restoration,
 } from '@atoll/client/admin';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { operationIn } from '@atoll/core/policies/policy-definition.js';
+import { valueAt } from '@atoll/core/policies/resolve-operation.js';
 import { clientOf } from '../cli-requests.js';
-import { readConflicts } from '../region-reads.js';
+import { readConflicts, type EntityHere } from '../region-reads.js';
 import type { PreparedWrite } from '../unconfirmed-writes.js';
 import { addressOf, type EntityPlace } from './describe-conflict.js';
 
@@ -23,6 +35,31 @@ export async function readOpen(
   const { conflicts, next } = await readConflicts(region, { type, id, field, after });
   const found = conflicts.find((conflict) => addressOf(conflict) === addressOf(place));
   return found ?? (next === null ? undefined : readOpen(region, place, next));
+}
+
+/**
+ * Whether the entity already has what a side of a past conflict wrote, for example after its restore. The
+ * restore of an open conflict always has an effect: it ends the conflict.
+ */
+export function isInEffect(
+  type: EntityTypeDescription | undefined,
+  conflict: Conflict,
+  side: ConflictSide,
+  present: EntityHere | undefined,
+): boolean {
+  const value = present?.value;
+  if (!type || !value || conflict.metBy === null) return false;
+  const restoration = restoreSide(type, conflict, side, present);
+  // An increment that lost to a delete is not written again while the entity exists.
+  if ('reason' in restoration) return conflict.field === '*';
+  const text = savedTextOf(conflict, side);
+  if (text !== undefined) return valueAt(value, [conflict.field, ...conflict.path]) === text;
+  return restoration.operations.every(({ field, ...operation }) => {
+    const definition = definitionOf(type.fields[field]?.policy);
+    const before = value[field] ?? definition.initial;
+    const after = operationIn(definition, operation)?.preview(before, operation);
+    return after !== undefined && sameValue(before, after);
+  });
 }
 
 export interface Restored {

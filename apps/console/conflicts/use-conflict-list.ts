@@ -21,6 +21,6 @@ export function useConflictList(counts: ConflictCounts, filter: ConflictQuery): 
     const timer = setInterval(() => void list.refresh(), retryMillis);
     return () => clearInterval(timer);
   }, [list, rows, list.problem.value]);
-  useListPlace(rows, list.next.value === null ? undefined : () => void list.readMore());
+  useListPlace(rows, list.next.value === null ? undefined : (count) => void list.readMore(count));
   return list;
 }

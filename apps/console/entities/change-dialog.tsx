@@ -1,12 +1,14 @@
 import { useSignal } from '@preact/signals';
-import { useLayoutEffect, useMemo, useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { AtollError, newMutationId } from '@atoll/client/admin';
-import { clientOf } from '../cli-requests.js';
-import { formatEntity, formatId } from '../format-value.js';
-import { formatWriteError, UnconfirmedWrites } from '../unconfirmed-writes.js';
+import { unchangedFieldsInBrowser } from '@atoll/client/admin';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { siblingsOf } from '@atoll/core/policies/registers.js';
+import { valueAt } from '@atoll/core/policies/resolve-operation.js';
+import { formatField, formatPlain } from '../format-value.js';
+import { LongText } from '../text.js';
 import type { EntityView } from './entity-view.js';
-import { buildOperation, formsOf, type OperationForm } from './operation-forms.js';
+import { buildOperation, formsOf, needsNoBasis, startWith, type OperationForm } from './operation-forms.js';
+import { useBasis, WriteDialog, type PlannedWrite } from './write-dialog.js';
 
 interface ChangeDialogProps {
   readonly view: EntityView;
@@ -18,7 +20,7 @@ interface ChangeableField {
   readonly forms: readonly OperationForm[];
 }
 
-/** A button that opens an empty form for one change of an entity, in one region. */
+/** A button that opens a form for one change of an entity. */
 export function ChangeDialog({ view, description }: ChangeDialogProps) {
   const fields = Object.entries(description.fields).flatMap(([name, { policy }]) => {
     const forms = formsOf(policy);
@@ -31,147 +33,130 @@ export function ChangeDialog({ view, description }: ChangeDialogProps) {
       <button type="button" onClick={() => (openings.value += 1)}>
         Change…
       </button>
-      {openings.value > 0 && <ChangeForm key={openings.value} view={view} fields={fields} />}
+      {openings.value > 0 && (
+        <ChangeForm key={openings.value} view={view} description={description} fields={fields} />
+      )}
     </>
   );
 }
 
-interface ChangeFormProps {
-  readonly view: EntityView;
+interface ChangeFormProps extends ChangeDialogProps {
   readonly fields: readonly ChangeableField[];
 }
 
-/** One opening of the dialog. No input and no mutation id is kept for the next one. */
-function ChangeForm({ view, fields }: ChangeFormProps) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => dialog.current?.showModal(), []);
-  const writes = useMemo(() => new UnconfirmedWrites<unknown>(), []);
-  /** The note of the latest attempt. The user can correct it before a retry. */
-  const note = useRef('');
+function ChangeForm({ view, description, fields }: ChangeFormProps) {
+  const basis = useBasis(view);
   const fieldName = useSignal(fields[0]?.name ?? '');
   const formName = useSignal('');
-  const message = useSignal('');
-  const isSending = useSignal(false);
+  const key = useSignal('');
+  /** What the user has entered. It stays when the region or the present value changes. */
+  const entered = useSignal<{ readonly form: OperationForm; readonly text: string } | undefined>(undefined);
   const field = fields.find(({ name }) => name === fieldName.value) ?? fields[0];
-  const form = field?.forms.find(({ name }) => name === formName.value) ?? field?.forms[0];
-  if (field === undefined || form === undefined) return null;
-  const answering = view.regions.filter((region) => !view.failures.value.has(region));
+  const chosen = field?.forms.find(({ name }) => name === formName.value) ?? field?.forms[0];
+  if (field === undefined || chosen === undefined) return null;
+  const { value = null, version = '-' } = basis.entities.value.get(basis.region.value) ?? {};
+  const whole = definitionOf(description.fields[field.name]?.policy);
+  const definition = chosen.key === 'none' ? whole : (whole.entry ?? whole);
+  const present = valueAt(value, chosen.key === 'none' ? [field.name] : [field.name, key.value]) ?? null;
+  const hasSiblings = definition.kind === 'siblings' && siblingsOf(present).length > 1;
+  const { form, text } = entered.value ?? startWith(chosen, hasSiblings ? null : present);
 
-  const change = async (data: FormData): Promise<void> => {
-    const text = (name: string): string => String(data.get(name) ?? '');
-    const region = text('region');
-    note.current = text('note').trim();
-    isSending.value = true;
-    try {
-      const operation = buildOperation(field.name, form, { key: text('key'), text: text('value') });
-      await writes.send(JSON.stringify(operation), region, () => {
-        const observed = view.answers.value.get(region)?.entity.version;
-        const mutationId = newMutationId(region);
-        return (to) => {
-          const body = {
-            operations: [operation],
-            ...(observed && { observed }),
-            ...(note.current !== '' && { note: note.current }),
-          };
-          return clientOf(to).change(view.entity, body, { mutationId }).catch(ignoreReuse);
-        };
-      });
-      message.value = '';
-      dialog.current?.close();
-    } catch (error) {
-      if (error instanceof SyntaxError)
-        message.value = 'The value must be JSON, such as "text", 1 or {"a":1}.';
-      else if (error instanceof RangeError) message.value = error.message;
-      else if (error instanceof AtollError) message.value = formatWriteError(error);
-      else throw error;
-    } finally {
-      isSending.value = false;
-    }
+  const plan = async (data: FormData): Promise<PlannedWrite> => {
+    const operation = buildOperation(field.name, form, { key: key.value, text: String(data.get('value')) });
+    const isBased = !needsNoBasis(form);
+    const unchanged = isBased && (await unchangedFieldsInBrowser(value, [field.name], description.fields));
+    const body = { operations: [operation], ...(isBased && { observed: version }) };
+    return {
+      intention: JSON.stringify(body),
+      send: (client, mutationId, note) =>
+        client.change(
+          view.entity,
+          { ...body, note },
+          { mutationId, ...(unchanged && { conditions: { unchanged } }) },
+        ),
+    };
   };
+  const choose = (name: string, label: string): void => {
+    fieldName.value = name;
+    formName.value = label;
+    entered.value = undefined;
+  };
+  const outdated = `Nothing was written: ${field.name} has changed since you opened this form. Check it, and press Change again.`;
 
   return (
-    <dialog ref={dialog} aria-labelledby="change-entity">
-      <h2 id="change-entity">Change {formatEntity(view.entity.type, view.entity.id)}</h2>
-      <form
-        class="fields"
-        onSubmit={(event) => {
-          event.preventDefault();
-          void change(new FormData(event.currentTarget));
-        }}
-      >
+    <WriteDialog view={view} basis={basis} action="Change" plan={plan} outdated={outdated}>
+      <label>
+        Field
+        <select value={field.name} onChange={({ currentTarget }) => choose(currentTarget.value, '')}>
+          {fields.map(({ name }) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+      </label>
+      <label>
+        Change
+        <select value={form.name} onChange={({ currentTarget }) => choose(field.name, currentTarget.value)}>
+          {field.forms.map(({ name }) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+      </label>
+      {form.key !== 'none' && (
         <label>
-          In region
-          <select name="region">
-            {answering.map((region) => (
-              <option key={region}>{region}</option>
-            ))}
-          </select>
+          Key
+          <input
+            type="text"
+            required
+            value={key.value}
+            onInput={({ currentTarget }) => (key.value = currentTarget.value)}
+          />
         </label>
-        <label>
-          Field
-          <select
-            value={field.name}
-            onChange={({ currentTarget }) => {
-              fieldName.value = currentTarget.value;
-              formName.value = '';
-            }}
-          >
-            {fields.map(({ name }) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
-        </label>
-        <label>
-          Change
-          <select value={form.name} onChange={({ currentTarget }) => (formName.value = currentTarget.value)}>
-            {field.forms.map(({ name }) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
-        </label>
-        {form.key !== 'none' && (
-          <label>
-            Key
-            <input name="key" type="text" required />
-          </label>
-        )}
-        {form.argument !== undefined && <Argument key={`${field.name} ${form.op}`} form={form} />}
-        <label>
-          Note
-          <input name="note" type="text" maxLength={500} placeholder="why, for the history" />
-        </label>
-        <div class="buttons">
-          <button type="submit" disabled={isSending.value}>
-            Change
-          </button>
-          <button type="button" onClick={() => dialog.current?.close()}>
-            Cancel
-          </button>
+      )}
+      {!needsNoBasis(form) && (
+        <div class="present">
+          Now <LongText text={formatField(definition, present)} />
         </div>
-        {message.value !== '' && <p role="alert">{message.value}</p>}
-      </form>
-    </dialog>
+      )}
+      {form.argument !== undefined && (
+        <Argument
+          key={`${field.name} ${form.op}`}
+          form={form}
+          text={entered.value === undefined ? text : undefined}
+          onInput={(typed) => (entered.value = { form, text: typed })}
+        />
+      )}
+    </WriteDialog>
   );
 }
 
-/** An earlier attempt has made the change, with the note that it had. */
-function ignoreReuse(error: unknown): void {
-  if (!(error instanceof AtollError && error.code === 'mutation_reused')) throw error;
+interface ArgumentProps {
+  readonly form: OperationForm;
+  /** `undefined`: the input keeps what the user has typed, such as an incomplete number. */
+  readonly text: string | undefined;
+  readonly onInput: (text: string) => void;
 }
 
-function Argument({ form: { input } }: { readonly form: OperationForm }) {
+function Argument({ form: { input }, text, onInput }: ArgumentProps) {
+  const common = {
+    name: 'value',
+    ref(element: HTMLInputElement | HTMLSelectElement | null): void {
+      if (element && text !== undefined && (text !== '' || typeof input === 'string')) element.value = text;
+    },
+    onInput: ({ currentTarget }: { readonly currentTarget: { readonly value: string } }) =>
+      onInput(currentTarget.value),
+  };
   return (
     <label>
-      Value
+      {input === 'json' ? 'Value, as JSON' : 'Value'}
       {input === 'number' ? (
-        <input name="value" type="number" step="any" required />
+        <input {...common} type="number" step="any" required />
       ) : typeof input === 'string' ? (
-        <input name="value" type="text" placeholder={input === 'json' ? 'JSON' : ''} />
+        <input {...common} type="text" />
       ) : (
-        <select name="value">
+        <select {...common} required>
           {input.map((one) => (
             <option key={one} value={one}>
-              {formatId(one)}
+              {formatPlain(one)}
             </option>
           ))}
         </select>

@@ -1,21 +1,21 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { propertyOf } from '@atoll/core/encoding/json.js';
+import { describeEntry, describeOutcome } from '@atoll/cli/console/describe-history.js';
+import { isObject, propertyOf } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { hint } from '../hints.js';
 import { ChangeDialog } from './change-dialog.js';
-import { isObject } from '@atoll/core/encoding/json.js';
-import { describeChange } from './describe-change.js';
+import { DeleteDialog } from './delete-dialog.js';
 import { EntityView } from './entity-view.js';
 import { findDeletion, type Deletion } from './find-deletion.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
 import { commandToShow, commandToUndo } from './shell-commands.js';
 import { ConflictTable } from '../conflicts/conflict-table.js';
 import { keyOf } from '../conflicts/describe-conflict.js';
-import { formatEntity, formatField, formatJson, formatKey } from '../format-value.js';
+import { formatEntity, formatField, formatJson, formatKey, notation } from '../format-value.js';
 import { useListPlace } from '../list-place.js';
 import { callerName, formatList, formatMoment, shorten } from '../format.js';
-import { LongText } from '../long-text.js';
+import { LongText, Text } from '../text.js';
 import { Scrolling } from '../scrolling.js';
 import { useIsLate } from '../use-is-late.js';
 import { EntityList } from './list/entity-list.js';
@@ -31,7 +31,7 @@ interface EntityDetailsProps {
 /** One entity: its values in each region, its conflicts, and its history. */
 export function EntityDetails({ description, id, regions, canWrite }: EntityDetailsProps) {
   const type = description.name;
-  const name = formatEntity(type, id);
+  const name = <Text text={formatEntity(type, id)} />;
   const view = useMemo(() => new EntityView(regions, { type, id }), []);
   useEffect(() => () => view.close(), []);
   const isLate = useIsLate();
@@ -85,6 +85,7 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
         </div>
         <div class="buttons">
           {canWrite && <ChangeDialog view={view} description={description} />}
+          {canWrite && !isAbsent && <DeleteDialog view={view} />}
           <button
             type="button"
             onClick={() => void navigator.clipboard.writeText(commandToShow({ type, id }))}
@@ -141,7 +142,9 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
     );
     if (missing.length === 0) return [];
     const from = formatList(new Set(missing.map(({ entry }) => entry.origin)));
-    const atLeast = view.hasOlder.value && missing.at(-1) === rows.value.at(-1) ? 'at least ' : '';
+    const isOldestOfOrigin = (row: HistoryRow): boolean =>
+      rows.value.findLast(({ entry }) => entry.origin === row.entry.origin) === row;
+    const atLeast = view.hasOlder.value && missing.some(isOldestOfOrigin) ? 'at least ' : '';
     return [
       `${region} is missing ${atLeast}${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`,
     ];
@@ -306,7 +309,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
   const entries = rows.map(({ entry }) => entry);
   const graph = drawGraph(entries, regions);
   const compactedUntil = view.compactedUntil.value;
-  useListPlace(rows.length, view.hasOlder.value ? () => void view.readOlder() : undefined);
+  useListPlace(rows.length, view.hasOlder.value ? (count) => void view.readOlder(count) : undefined);
   return (
     <section>
       <h2>History</h2>
@@ -350,8 +353,8 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
                       <strong>{entry.event.name}</strong> <LongText text={formatJson(entry.event.data)} />
                     </div>
                   )}
-                  <LongText text={describeEntry(entry)} />
-                  {entry.lost && <small class="lost"> lost to a delete or removal</small>}
+                  <LongText text={describeEntry(entry, notation())} />
+                  {describeOutcome(entry) !== '' && <small class="lost"> {describeOutcome(entry)}</small>}
                 </td>
                 <td>{callerName(entry.caller, entry.user)}</td>
                 <td>
@@ -421,10 +424,4 @@ function GraphCell({ row, count }: { readonly row: GraphRow | undefined; readonl
       <circle class={`region-${row.place}`} cx={x(row.place)} cy="50%" r="4.5" />
     </svg>
   );
-}
-
-function describeEntry({ kind, state, changes }: HistoryRow['entry']): string {
-  if (state === 'erased') return 'a change that was erased';
-  if (kind !== 'update') return kind === 'erase' ? 'erased' : 'deleted';
-  return changes.map(({ field, change }) => describeChange(field, change)).join(', ');
 }

@@ -12,7 +12,7 @@ import { mergeHistories } from './merge-histories.js';
 /** The last response of one region. */
 export interface RegionAnswer {
   readonly entity: EntityHere;
-  /** The history, newest first. */
+  /** The history, the latest arrival first. */
   readonly entries: readonly HistoryEntry[];
   /** `after` of the next older page; `null` if there is none. */
   readonly next: string | null;
@@ -60,9 +60,15 @@ export class EntityView {
   readonly rows = computed(() =>
     mergeHistories(
       new Map(
-        Array.from(this.answers.value, ([region, { entries, next, compactedUntil }]) => [
+        Array.from(this.answers.value, ([region, { entries, entity, next, compactedUntil }]) => [
           region,
-          { entries, hasMore: next !== null, compactedUntil, isSilent: this.failures.value.has(region) },
+          {
+            entries,
+            seen: entity.seen,
+            hasMore: next !== null,
+            compactedUntil,
+            isSilent: this.failures.value.has(region),
+          },
         ]),
       ),
     ),
@@ -106,12 +112,12 @@ export class EntityView {
   }
 
   /** Loads older events of every answering region that has some. */
-  async readOlder(): Promise<void> {
+  async readOlder(limit = entriesPerPage): Promise<void> {
     await Promise.all(
       Array.from(this.answers.value, async ([region, { next }]) => {
         if (next === null || this.failures.value.has(region)) return;
         await this.attempt(region, async () => {
-          const older = await clientOf(region).history(this.entity, { limit: entriesPerPage, after: next });
+          const older = await clientOf(region).history(this.entity, { limit, after: next });
           return () => {
             const answer = this.answers.value.get(region);
             if (answer?.next !== next) return;

@@ -27,7 +27,7 @@ const event = (kind: HistoryEntry['kind'], wallMillis: number): HistoryEntry => 
   lost: false,
 });
 const answer = (region: string, value: JsonObject | null, ...entries: HistoryEntry[]) =>
-  [region, { entity: { value, version: '' }, entries }] as const;
+  [region, { entity: { value, version: '', seen: {} }, entries }] as const;
 const [created, deleted] = [event('update', 1), event('delete', 2)];
 
 it('names the regions in which a deleted entity still exists', () => {

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import type { HistoryEntry, Seen } from '@atoll/api/types.js';
-import { describeChange } from './describe-change.js';
 import { drawGraph, findParents, mergeHistories } from './merge-histories.js';
 
 function event(dot: string, wallMillis: number, context: Seen): HistoryEntry {
@@ -41,8 +40,8 @@ describe('the history of an entity', () => {
   it('says where each event has arrived', () => {
     const rows = mergeHistories(
       new Map([
-        ['us', { entries: all, hasMore: false }],
-        ['eu', { entries: [{ ...last, state: 'pending' as const }, right, first], hasMore: false }],
+        ['us', { entries: all, seen: {}, hasMore: false }],
+        ['eu', { entries: [{ ...last, state: 'pending' as const }, right, first], seen: {}, hasMore: false }],
       ]),
     );
     expect(rows.map(({ entry, appliedIn }) => [entry.dot, ...appliedIn])).toEqual([
@@ -53,10 +52,10 @@ describe('the history of an entity', () => {
     ]);
   });
 
-  it('ends where the loaded part of a region ends, because of older events nothing is known there', () => {
+  it('ends where the loaded part of a region ends', () => {
     const histories = new Map([
-      ['us', { entries: all, hasMore: false }],
-      ['eu', { entries: [last, right], hasMore: true }],
+      ['us', { entries: all, seen: {}, hasMore: false }],
+      ['eu', { entries: [last, right], seen: {}, hasMore: true }],
     ]);
     expect(mergeHistories(histories).map(({ entry }) => entry.dot)).toEqual([last.dot, right.dot]);
   });
@@ -64,8 +63,8 @@ describe('the history of an entity', () => {
   it('does not take an event for missing that a region may have compacted', () => {
     const rows = mergeHistories(
       new Map([
-        ['us', { entries: all, hasMore: false }],
-        ['eu', { entries: [left], hasMore: false, compactedUntil: new Date(3).toISOString() }],
+        ['us', { entries: all, seen: {}, hasMore: false }],
+        ['eu', { entries: [left], seen: {}, hasMore: false, compactedUntil: new Date(3).toISOString() }],
       ]),
     );
     expect(rows.map(({ knownIn }) => knownIn.has('eu'))).toEqual([true, false, true, false]);
@@ -84,20 +83,4 @@ describe('the history of an entity', () => {
       { place: 0, above: new Set([1, 0]), passing: new Set(), below: new Set() },
     ]);
   });
-});
-
-it.each([
-  [{ at: 'tea', then: { by: 3 } }, 'field › tea +3'],
-  [{ at: 'tea', then: { by: -1 } }, 'field › tea −1'],
-  [{ remove: 'tea' }, 'field › tea removed'],
-  [{ add: 'new' }, 'field › new added'],
-  [{ value: 'MAY' }, 'field MAY'],
-  [{ to: 'sent' }, 'field sent'],
-  ['enable', 'field enabled'],
-  [{ update: 'AQ==' }, 'field edited'],
-  [{ action: { kind: 'spend', by: 1 } }, 'field −1'],
-  [{ action: { kind: 'transfer', by: 2, to: 'eu~1' } }, 'field escrow of 2 given to eu'],
-  [{ mine: 1 }, 'field {"mine":1}'],
-])('describes the change %j as %s', (change, words) => {
-  expect(describeChange('field', change)).toBe(words);
 });

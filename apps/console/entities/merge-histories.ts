@@ -1,18 +1,23 @@
 import type { HistoryEntry, Seen } from '@atoll/api/types.js';
+import { describeOutcome, isSettled } from '@atoll/cli/console/describe-history.js';
 
 /** An event of an entity, and where it is. */
 export interface HistoryRow {
   readonly entry: HistoryEntry;
-  /** Regions that have applied it. */
+  /** Regions that have applied it, or know that it has no effect. */
   readonly appliedIn: ReadonlySet<string>;
-  /** Regions that list it, or have compacted no event of its age. Of others, nothing is known. */
+  /** Regions that have it, or are missing it. Of others, nothing is known. */
   readonly knownIn: ReadonlySet<string>;
 }
 
 /** The loaded part of the history of an entity in one region. */
 export interface RegionHistory {
-  /** The history, newest first. */
+  /** The history, the latest arrival first. After a partition, that is not the order of the times. */
   readonly entries: readonly HistoryEntry[];
+  /**
+   * The version of the entity, read after the entries. It also has the events of pages that are not loaded.
+   */
+  readonly seen: Seen;
   /** Whether there are older ones. */
   readonly hasMore: boolean;
   /** See `HistoryPage`. */
@@ -26,39 +31,42 @@ export const newestFirst = (a: HistoryEntry, b: HistoryEntry): number =>
   b.time.counter - a.time.counter ||
   (a.dot < b.dot ? -1 : Number(a.dot > b.dot));
 
+/** Only a region that has the delete marks an edit as lost, and one that has both attempts a duplicate. */
+const knowledgeOf = (entry: HistoryEntry): number =>
+  isSettled[entry.state] ? 1 + Number(entry.state === 'erased' || describeOutcome(entry) !== '') : 0;
+
 /**
- * The histories of all regions as one, newest first. It ends where the shortest loaded part ends, so that an
- * event that is missing in a region is really missing there. The part of a silent region does not end it.
+ * The histories of all regions as one, newest first. It ends where the shortest loaded part ends, so that it
+ * shows no gap that the next page fills. The part of a silent region does not end it.
  */
 export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): readonly HistoryRow[] {
   const byDot = new Map<string, HistoryEntry>();
-  // Only the regions that have the delete mark an edit as lost.
   for (const { entries } of histories.values())
-    for (const entry of entries) if (!byDot.get(entry.dot)?.lost) byDot.set(entry.dot, entry);
+    for (const entry of entries)
+      if (knowledgeOf(entry) >= knowledgeOf(byDot.get(entry.dot) ?? entry)) byDot.set(entry.dot, entry);
   const ends = [...histories.values()].flatMap(({ entries, hasMore, isSilent }) =>
-    hasMore && !isSilent ? entries.slice(-1) : [],
+    hasMore && !isSilent ? entries.toSorted(newestFirst).slice(-1) : [],
   );
   const end = ends.toSorted(newestFirst)[0];
   const shown = [...byDot.values()].filter((entry) => end === undefined || newestFirst(entry, end) <= 0);
-  const regions = Array.from(histories, ([region, { entries, hasMore, compactedUntil }]) => ({
+  const regions = Array.from(histories, ([region, { entries, seen, compactedUntil }]) => ({
     region,
+    seen,
     states: new Map(entries.map(({ dot, state }) => [dot, state])),
-    last: hasMore ? entries.at(-1) : undefined,
     compactedUntilMillis: compactedUntil ? Date.parse(compactedUntil) : -Infinity,
   }));
   return shown.toSorted(newestFirst).map((entry) => {
-    const known = regions.filter(
-      ({ states, last, compactedUntilMillis }) =>
-        states.has(entry.dot) ||
-        (entry.time.wallMillis > compactedUntilMillis &&
-          (last === undefined || newestFirst(entry, last) <= 0)),
-    );
-    const applied = known.filter(({ states }) => ['applied', 'erased'].includes(states.get(entry.dot) ?? ''));
-    return {
-      entry,
-      knownIn: new Set(known.map(({ region }) => region)),
-      appliedIn: new Set(applied.map(({ region }) => region)),
-    };
+    const [knownIn, appliedIn] = [new Set<string>(), new Set<string>()];
+    for (const { region, seen, states, compactedUntilMillis } of regions) {
+      const state = states.get(entry.dot);
+      // A discarded event need not reach the others, and a version covers it without having it.
+      if (entry.state === 'discarded' && state === undefined) continue;
+      if (isSettled[state ?? 'pending'] || hasSeen(seen, entry.dot)) appliedIn.add(region);
+      // The version of a purged entity can be missing its events.
+      else if (state === undefined && entry.time.wallMillis <= compactedUntilMillis) continue;
+      knownIn.add(region);
+    }
+    return { entry, knownIn, appliedIn };
   });
 }
 

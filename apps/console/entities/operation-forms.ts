@@ -48,6 +48,21 @@ export function inputOf({ kind, valueSchema: schema }: PolicyDefinition): Operat
   return accepted.type === 'string' ? 'text' : 'number';
 }
 
+/** Whether the operation has the same meaning, whatever the field holds: Add and Take. */
+export const needsNoBasis = ({ op, argument }: OperationForm): boolean => argument === 'by' || op === 'add';
+
+/**
+ * The form for a field that holds `present`, and the text with which its input begins. An input would drop
+ * the line breaks of a string, so such a string is edited as JSON.
+ */
+export function startWith(form: OperationForm, present: Json): { form: OperationForm; text: string } {
+  const isReplaced = form.argument === 'value' || form.argument === 'to';
+  if (!isReplaced || present === null) return { form, text: '' };
+  const isPlain = typeof present === 'string' && form.input !== 'json' && !/[\r\n]/.test(present);
+  if (isPlain) return { form, text: present };
+  return { form: form.input === 'text' ? { ...form, input: 'json' } : form, text: JSON.stringify(present) };
+}
+
 /** @throws as `parseExactly` if `text` must be JSON */
 export function buildOperation(
   field: string,
@@ -57,7 +72,9 @@ export function buildOperation(
   const { op, argument, input } = form;
   if (form.key === 'itself') return { field, op, key };
   const isJson = input === 'json' || input === 'number' || String(input) === 'true,false';
-  const value = isJson && argument !== undefined ? parseExactly(text) : text;
+  // A number input also accepts `.5` and `007`, which are not JSON.
+  const json = text.replace(/^(-?)0*(?=\d)/, '$1').replace(/^(-?)(?=\.\d)/, (sign) => `${sign}0`);
+  const value = isJson && argument !== undefined ? parseExactly(input === 'number' ? json : text) : text;
   const operation: JsonObject = { op, ...(argument !== undefined && { [argument]: value }) };
   return form.key === 'inside' ? { field, op: 'at', key, then: operation } : { field, op, ...operation };
 }

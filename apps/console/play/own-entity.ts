@@ -3,7 +3,7 @@ import { definitionOf, valueDefinitionOf } from '@atoll/core/policies/definition
 import { jsonExamples } from '@atoll/core/policies/example-values.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import { buildOperation, formsOf, type OperationForm } from '../entities/operation-forms.js';
-import { formatField, formatId } from '../format-value.js';
+import { formatField, formatPlain } from '../format-value.js';
 import { electionMillisMax, travelling, type Action, type Row, type Situation } from './situation.js';
 
 /** Path of the situations for declared types: `own-<type>`. */
@@ -62,7 +62,7 @@ export function ownEntity(
     const label = [
       form.name.toLowerCase(),
       form.key === 'none' ? '' : 'a',
-      takesText(form) ? formatId(text) : text,
+      takesText(form) ? formatPlain(text) : text,
     ]
       .filter(Boolean)
       .join(' ');

@@ -1,6 +1,7 @@
 import { missing } from '../format-value.js';
 import { namesOf } from './region-names.js';
 import type { Row } from './situation.js';
+import { Text } from '../text.js';
 import type { Outcome, PlaySession } from './play-session.js';
 
 interface CardProps {
@@ -31,7 +32,9 @@ export function RegionCard({ session, region, index }: CardProps) {
               <span class="label">
                 {row.label} {hint && <small>{hint}</small>}
               </span>
-              <output class={isApart && old !== row.text ? 'differs' : ''}>{row.text}</output>
+              <output class={isApart && old !== row.text ? 'differs' : ''}>
+                <Text text={row.text} />
+              </output>
               <Actions session={session} region={region} row={row} />
             </li>
           );

@@ -53,7 +53,7 @@ describe('the name and the metadata of a write', { timeout: 60_000 }, () => {
       });
     const expected = [{ event: stored, metadata: { correlationId: 'c1' } }, { event: { name: 'Cancelled' } }];
     expect((await shown()).flat()).toMatchObject(Array(4).fill(expected));
-    expect((await inUs('history', 'order', '1')).out).toContain('delete, event Cancelled "late"');
+    expect((await inUs('history', 'order', '1')).out).toContain('deleted, event Cancelled "late"');
     await erase('1');
     expect(JSON.stringify(await shown())).not.toMatch(/OrderPlaced|Cancelled|correlationId/);
   });

@@ -52,6 +52,17 @@ export class ConsoleBrowser {
   }
 }
 
+/** Gives each request of the tab the latency of a distant network. */
+export async function addLatency(page: Page): Promise<void> {
+  const session = await page.context().newCDPSession(page);
+  await session.send('Network.enable');
+  const unlimited = { downloadThroughput: -1, uploadThroughput: -1 };
+  await session.send('Network.emulateNetworkConditions', { offline: false, latency: 300, ...unlimited });
+}
+
+/** The pace of a person's keys. */
+export const typing = { delay: 80 };
+
 /** The time between the clicks of a person's double click. */
 export const betweenClicksMillis = 150;
 

@@ -209,18 +209,21 @@ describe('different values', () => {
     await page.getByRole('searchbox').fill('trail ');
     await page.keyboard.press('Enter');
     await page.getByRole('row', { name: /^title with with/ }).waitFor();
-    expect(await page.locator('h1').innerText()).toBe('card/"trail "');
+    expect(await page.locator('h1').innerText()).toBe('card/trail ');
+    expect(await page.locator('h1 .sign').count()).toBe(1);
   });
 
   it.each([
-    ['spaces', 'Room  A', '"Room  A"'],
-    ['lines', 'Room\nA', String.raw`"Room\nA"`],
-    ['no-break', 'Room\u00a0A', String.raw`"Room\u00a0A"`],
+    ['spaces', 'Room  A', 'Room· · A'],
+    ['lines', 'Room\nA', 'Room↵ A'],
+    ['no-break', 'Room\u00a0A', 'RoomU+00A0 A'],
   ])('asks for a choice between values that differ in %s', async (id, other, shown) => {
     await writeApart('meeting', [id], 'room', ['Room A', other]);
     await page.goto(`${server.url}/conflicts?type=meeting&id=${id}&field=room`);
     await page.locator('.choices').waitFor();
-    expect(await page.locator('article h2').innerText()).toBe(`Room A or ${shown}?`);
+    expect(await page.getByRole('heading', { name: `Room A or ${shown}?`, exact: true }).innerText()).toBe(
+      `Room A or ${other}?`,
+    );
   });
 
   it('shows the types inside an object, and that the regions differ', async () => {

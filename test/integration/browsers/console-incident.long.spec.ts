@@ -8,10 +8,11 @@ import { DevProcess } from '../../dev-process.js';
 import { repositoryRoot } from '../../paths.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 import { sharedStack } from '../shared-stack.js';
-import { ConsoleBrowser, doubleClick, tooWide, violations } from './console-browser.js';
+import { addLatency, ConsoleBrowser, doubleClick, tooWide, typing, violations } from './console-browser.js';
 
 const names = ['us', 'eu', 'ap'];
 const token = 'the-token-of-an-operator-on-call';
+const readerToken = 'the-token-of-a-colleague-who-only-reads';
 const startMillisMax = 300_000;
 
 let regions: FaultHarness;
@@ -21,8 +22,19 @@ let program: DevProcess;
 let withKey: string;
 const browser = new ConsoleBrowser();
 
+function startConsole(ATOLL_TOKEN: string): DevProcess {
+  const endpoints = names.map((region) => `${region}=${regions.url(region)}`);
+  return new DevProcess(['console', '--port', '0', '--endpoint', ...endpoints], repositoryRoot, {
+    env: { ...process.env, ATOLL_TOKEN },
+  });
+}
+
 beforeAll(async () => {
-  const environment = { ATOLL_TOKENS: JSON.stringify([{ token, role: 'admin', name: 'operator' }]) };
+  const tokens = [
+    { token, role: 'admin', name: 'operator' },
+    { token: readerToken, role: 'read', name: 'reader' },
+  ];
+  const environment = { ATOLL_TOKENS: JSON.stringify(tokens) };
   regions = await openFaultHarness(sharedStack(), { regions: names, schema: tourSchema, environment });
   clients = names.map((region) => createRegionClient({ region, url: regions.url(region), token }));
   const addTea: FieldOperation = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } };
@@ -31,10 +43,7 @@ beforeAll(async () => {
     ids.map((id) => ({ type: 'cart', id, operations: [addTea], mutationId: randomUUID() })),
   );
   await awaitConvergence(clients, startMillisMax);
-  const endpoints = names.map((region) => `${region}=${regions.url(region)}`);
-  program = new DevProcess(['console', '--port', '0', '--endpoint', ...endpoints], repositoryRoot, {
-    env: { ...process.env, ATOLL_TOKEN: token },
-  });
+  program = startConsole(token);
   withKey = await program.found(/(http:\S+)\n/);
 }, startMillisMax);
 afterAll(async () => {
@@ -109,7 +118,7 @@ it('loads older changes while a region hangs', async () => {
   await hang('us');
   await page.getByRole('button', { name: 'Older changes' }).click();
   await expect.poll(() => page.locator('.history tbody tr').count(), { timeout: 60_000 }).toBe(100);
-  expect(await page.locator('.history tbody tr').last().innerText()).toContain('us?');
+  expect(await page.locator('.history tbody tr').last().innerText()).not.toContain('not us');
 });
 
 it('serves eight tabs while a region hangs, and then rejects requests to that region without a wait', async () => {
@@ -131,6 +140,43 @@ it('serves eight tabs while a region hangs, and then rejects requests to that re
   await resumeAll();
   await page.getByText('It is equal in us, eu and ap.').waitFor();
 });
+
+it('shows an operator and a reader the same entity while a Postgres fails, and adds once', async (context) => {
+  const reading = startConsole(readerToken);
+  context.onTestFinished(() => void reading.stop());
+  const reader = await browser.open(context);
+  for (const tab of [page, reader]) await addLatency(tab);
+  await reader.goto((await reading.found(/(http:\S+)\n/)).replace('/?', '/entities/cart/c9?'));
+  await page.goto(addressOf('/entities/cart/c9'));
+  for (const tab of [page, reader]) await tab.getByText('It is equal in us, eu and ap.').waitFor();
+  expect(await reader.getByRole('button', { name: /^(Change|Delete)…/ }).count()).toBe(0);
+
+  await page.getByRole('button', { name: 'Change…' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Field').selectOption('lines');
+  await dialog.getByLabel('Key').pressSequentially('tea', typing);
+  await dialog.getByLabel('Value').pressSequentially('5', typing);
+  await regions.kill('us', 'postgres');
+  try {
+    await page.keyboard.press('Enter');
+    expect(await dialog.getByRole('alert').innerText()).toMatch(/^Not confirmed/);
+    await dialog.getByLabel('In region').selectOption('eu');
+    await dialog.getByRole('button', { name: 'Change' }).click();
+    for (const tab of [page, reader]) {
+      await tab.getByText('us does not answer. It is equal in eu and ap.').waitFor();
+      await tab.getByRole('row', { name: /^tea \S+ 6 6/ }).waitFor();
+    }
+    await page.goto(addressOf('/regions'));
+    await page
+      .getByText(/Cause: .*(Postgres|database)/)
+      .first()
+      .waitFor();
+  } finally {
+    await regions.start('us', 'postgres');
+  }
+  await reader.getByText('It is equal in us, eu and ap.').waitFor();
+  await reader.getByRole('row', { name: /^tea 6 6 6/ }).waitFor();
+}, 300_000);
 
 it('recovers without a reload if it was opened while all regions were down', async () => {
   for (const region of names) await hang(region);

@@ -41,13 +41,13 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
   const failure = useSignal<AtollError | undefined>(undefined);
   /** The regions that have sent a page. */
   const sources = useSignal<ReadonlySet<string>>(new Set());
-  const readPage = (known: ListedPage | undefined): Promise<ListedPage> => {
+  const readPage = (known: ListedPage | undefined, limit: number): Promise<ListedPage> => {
     const after = known?.next ?? undefined;
     if (query === undefined) {
-      const page = { after: after ?? (justBefore(from) || undefined), limit: entitiesPerPage };
+      const page = { after: after ?? (justBefore(from) || undefined), limit };
       return readAnywhere(regions, (client, signal) => client.list(type, page, { signal }), known?.source);
     }
-    const page = { ...query, after, limit: entitiesPerPage, count: known === undefined };
+    const page = { ...query, after, limit, count: known === undefined };
     // It does not wait for the build of an index, whose progress the screen shows.
     return readAnywhere(
       regions,
@@ -55,10 +55,10 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
       known?.source,
     );
   };
-  const readMore = async (): Promise<void> => {
+  const readMore = async (limit = entitiesPerPage): Promise<void> => {
     const known = list.value;
     try {
-      const page = await readPage(known);
+      const page = await readPage(known, limit);
       // After a double click, the other request may have added this page.
       if (list.value !== known) return;
       // An entity whose key has changed since the last page can be on both.
@@ -78,7 +78,10 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
     const timer = setTimeout(() => void readMore(), retryMillis);
     return () => clearTimeout(timer);
   }, [failure.value]);
-  useListPlace(list.value?.entities.length, list.value?.next === null ? undefined : () => void readMore());
+  useListPlace(
+    list.value?.entities.length,
+    list.value?.next === null ? undefined : (count) => void readMore(count),
+  );
   const alert = failure.value !== undefined && <Failure failure={failure.value} />;
   if (list.value === undefined) return alert;
   const { entities, next, source, count } = list.value;

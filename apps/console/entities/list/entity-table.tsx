@@ -1,7 +1,7 @@
 import type { EntityTypeDescription, ListedEntity } from '@atoll/api/types.js';
 import { formatCount } from '../../format.js';
-import { formatId, missing } from '../../format-value.js';
-import { LongText } from '../../long-text.js';
+import { missing } from '../../format-value.js';
+import { LongText, Text } from '../../text.js';
 import { Link, pathTo } from '../../navigation.js';
 import { cellOf, holdsNumbers, type FieldCell } from './field-cell.js';
 
@@ -32,8 +32,10 @@ export function EntityTable({ description: { name: type, fields }, entities }: E
       <tbody>
         {entities.map(({ id, value }) => (
           <tr key={id}>
-            <th scope="row" title={formatId(id)}>
-              <Link href={pathTo(type, id)}>{formatId(id)}</Link>
+            <th scope="row" title={id}>
+              <Link href={pathTo(type, id)}>
+                <Text text={id} />
+              </Link>
               {value === null && <small> deleted</small>}
             </th>
             {columns.map(({ field, policy, alignment }) => {
@@ -53,15 +55,20 @@ export function EntityTable({ description: { name: type, fields }, entities }: E
 
 function Cell({ cell }: { readonly cell: FieldCell }) {
   if (cell.kind === 'empty') return missing;
-  if ('text' in cell) return <div>{cell.kind === 'json' ? <LongText text={cell.text} /> : cell.text}</div>;
+  if ('text' in cell)
+    return <div>{cell.kind === 'json' ? <LongText text={cell.text} /> : <Text text={cell.text} />}</div>;
   return (
     <div>
       {cell.items.map(({ key, text }, index) => (
         <>
           {index > 0 && cell.kind === 'siblings' && 'or '}
           <span class="item">
-            {key !== undefined && <small>{key} </small>}
-            {text}
+            {key !== undefined && (
+              <small>
+                <Text text={key} />{' '}
+              </small>
+            )}
+            <Text text={text} />
           </span>{' '}
         </>
       ))}

@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { formatId } from '../../format-value.js';
+import { formatPlain } from '../../format-value.js';
 import { indexOf, keyInputOf, readChoice, type IndexChoice, type KeyInput } from './index-choice.js';
 
 interface IndexFormProps {
@@ -131,7 +131,7 @@ function KeyField({ name, input, empty, text, onText }: KeyFieldProps) {
         {empty !== undefined && <option value="">{empty}</option>}
         {input.map((one) => (
           <option key={one} value={one}>
-            {formatId(one)}
+            {formatPlain(one)}
           </option>
         ))}
       </select>
