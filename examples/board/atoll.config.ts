@@ -39,12 +39,13 @@ export default defineAtoll({
         due: multiValue(z.iso.date()),
         // How often the card was deleted or restored: see `isDeleted`.
         toggles: maxRegister(),
-        // The value of `toggles` at which an admin began to erase the card.
+        // The value of `toggles` at which an admin began to erase the card, and the time at which that ends.
         erasingAt: maxRegister(),
+        erasingUntil: maxRegister(),
         // The overwritten values that were restored, or that one user has dismissed.
         settled: addWinsSet(),
       },
-      indexes: { byBoard: { by: ['board'] }, byAssignee: { by: ['assignee'] } },
+      indexes: { ofBoard: { by: ['board', 'toggles'] }, ofAssignee: { by: ['assignee', 'toggles'] } },
       onDelete: 'delete-wins',
       historyDays,
     }),

@@ -25,3 +25,13 @@ export const isOfTeam = (id: unknown, { team }: User) => String(id).startsWith(`
 
 /** Delete and restore each raise `toggles` by one. So regions that do the same step agree on its number. */
 export const isDeleted = ({ toggles }: Card) => (toggles ?? 0) % 2 === 1;
+
+/** A query takes up to 100 values of a field, which limits how often a card can be restored. */
+export const restoresMax = 99;
+const rounds = Array.from({ length: restoresMax + 1 }, (_, round) => round);
+
+/** The values of `toggles` for two lists. In one list, deleted cards would take the rows of the others. */
+export const togglesOf = {
+  present: rounds.map((round) => 2 * round || null),
+  deleted: rounds.map((round) => 2 * round + 1),
+};

@@ -1,6 +1,6 @@
-import { useState } from 'react';
+import { useEffect, useState } from 'react';
 import { Alert, Rejections } from './alerts.js';
-import { Board, myCards } from './board.js';
+import { Board, listCards, OfflineDescriptions } from './board.js';
 import { AddForm, Avatar } from './controls.js';
 import { live, me, newId, post, requests, signOut, useLive, type Send } from './session.js';
 
@@ -12,21 +12,37 @@ const states = {
   fresh: 'Saved',
 };
 
+const boardKey = `board of ${me.id}`;
+
+/** Why the last request failed, and the titles of the cards that were not added. */
+interface Problem {
+  readonly reason: string;
+  readonly titles?: readonly string[];
+}
+
 export default function App() {
   const { state: liveState, pending, rejections } = useLive(live);
   const unsaved = pending + useLive(requests).length;
   const state = liveState === 'fresh' && unsaved > 0 ? 'syncing' : liveState;
-  const boards = useLive(live.board.list('byTeam', { where: { team: me.team } })).rows;
-  useLive(myCards()); // stores the list for offline use
-  const [current, choose] = useState<string>();
-  const [problem, setProblem] = useState<string>();
+  const boardList = live.board.list('byTeam', { where: { team: me.team } });
+  const { rows: boards, hasMore, isLoaded } = useLive(boardList);
+  const mine = useLive(listCards('mine', 'present')).rows; // stored for offline use
+  const [current, choose] = useState(sessionStorage.getItem(boardKey) ?? undefined);
+  useEffect(() => void (current && sessionStorage.setItem(boardKey, current)), [current]);
+  const [problem, setProblem] = useState<Problem>();
   // The first board is chosen only once, because a new board can sort before it.
   if (current === undefined && boards[0]) choose(boards[0].id);
 
-  const send: Send = async (...request) => {
-    setProblem(undefined);
-    const reason = await post(...request);
-    if (reason !== undefined) setProblem(reason);
+  const send: Send = async (id, action, values) => {
+    const title = values?.title;
+    // Each title stays until it is added, or the user dismisses it.
+    const others = (earlier?: Problem) => earlier?.titles?.filter((one) => one !== title) ?? [];
+    setProblem((earlier) =>
+      earlier && others(earlier).length > 0 ? { ...earlier, titles: others(earlier) } : undefined,
+    );
+    const reason = await post(id, action, values);
+    if (reason !== undefined)
+      setProblem((earlier) => ({ reason, titles: others(earlier).concat(title ?? []) }));
     return reason === undefined;
   };
   function addBoard(name: string) {
@@ -44,6 +60,8 @@ export default function App() {
               {value.name}
             </button>
           ))}
+          {hasMore && <button onClick={boardList.loadMore}>More boards</button>}
+          {!isLoaded && state === 'offline' && <small className="missing">Boards may be missing.</small>}
           <AddForm label="Add a board" onAdd={addBoard} />
         </nav>
         <output className={`state ${state}`}>
@@ -51,13 +69,22 @@ export default function App() {
           {unsaved > 0 && ` · ${unsaved} not saved`}
         </output>
         <Avatar id={me.id} /> {me.name}
-        <button onClick={() => void signOut().catch(() => setProblem('Sign-out failed. Try again.'))}>
+        <button
+          onClick={() => void signOut().catch(() => setProblem({ reason: 'Sign-out failed. Try again.' }))}
+        >
           Sign out
         </button>
       </header>
       {current && <Board key={current} id={current} boards={boards} send={send} />}
+      <OfflineDescriptions cards={mine} />
       <div className="alerts" role="alert">
-        {problem && <Alert reason={problem} dismiss={() => setProblem(undefined)} />}
+        {problem && (
+          <Alert
+            reason={problem.reason}
+            lost={problem.titles?.join('\n')}
+            dismiss={() => setProblem(undefined)}
+          />
+        )}
         <Rejections rejections={rejections} />
       </div>
     </>

@@ -1,7 +1,8 @@
 import { useState } from 'react';
 import type { Row } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
 import type { EntityValue } from '@atoll/schema';
-import { isDeleted, type Boards, type Card } from '../model.js';
+import { togglesOf, type Boards, type Card } from '../model.js';
 import { CardDetails } from './card-details.js';
 import { CardTile, Columns, UnsavedMark } from './columns.js';
 import { AddForm } from './controls.js';
@@ -9,20 +10,36 @@ import { live, me, useLive, type Send } from './session.js';
 
 type BoardRow = Row<EntityValue<Boards['entities']['board']>>;
 
-export const myCards = () => live.card.list('byAssignee', { where: { assignee: me.id } });
+/** One list serves all columns of a board. */
+export function listCards(board: string, which: keyof typeof togglesOf) {
+  const toggles = togglesOf[which];
+  return board === 'mine'
+    ? live.card.list('ofAssignee', { where: { assignee: me.id }, in: { toggles } })
+    : live.card.list('ofBoard', { where: { board }, in: { toggles } });
+}
+
+/** A row has only the string of a text. This keeps the documents current, for edits without a network. */
+export function OfflineDescriptions({ cards }: { cards: readonly Row<Card>[] }) {
+  return cards.map(({ id }) => <OfflineDescription key={id} id={id} />);
+}
+
+function OfflineDescription({ id }: { id: string }) {
+  useLive(liveText(live.card(id), 'description'));
+  return null;
+}
 
 /** A board, or with the id `mine` the user's cards of all boards. */
 export function Board({ id, boards, send }: { id: string; boards: readonly BoardRow[]; send: Send }) {
   const isMine = id === 'mine';
-  // One list serves all columns.
-  const list = isMine ? myCards() : live.card.list('byBoard', { where: { board: id } });
-  const { rows, hasMore, state } = useLive(list);
+  const present = useLive(listCards(id, 'present'));
+  const deleted = useLive(listCards(id, 'deleted'));
   const team = useLive(live.team(me.team)).value;
   const [openId, open] = useState<string>();
   const [showsDeleted, setShowsDeleted] = useState(false);
 
-  const cards = rows.filter(({ value }) => !isDeleted(value)).sort((a, b) => a.value.rank - b.value.rank);
-  const deleted = rows.filter(({ value }) => isDeleted(value));
+  const { hasMore, isLoaded, state } = showsDeleted ? deleted : present;
+  const { loadMore } = listCards(id, showsDeleted ? 'deleted' : 'present');
+  const cards = present.rows.toSorted((a, b) => a.value.rank - b.value.rank);
   const boardOf = (id: string) => boards.find((board) => board.id === id)?.value;
   const columnsOf = (id: string) =>
     Object.entries(boardOf(id)?.columns ?? {})
@@ -41,18 +58,18 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
         {team && (
           <small className="quota">{`Team: ${team.quota - team.cardsLeft.value} of ${team.quota} cards`}</small>
         )}
-        {state === 'offline' && rows.length === 0 && (
-          <small>Cards may be missing while you are offline.</small>
+        {!isLoaded && state === 'offline' && (
+          <small className="missing">Cards may be missing: they were never loaded on this device.</small>
         )}
-        {hasMore && <button onClick={list.loadMore}>Load more</button>}
+        {hasMore && <button onClick={loadMore}>Load more</button>}
         {!isMine && <AddForm label="Add a column" onAdd={addColumn} />}
         <button aria-pressed={showsDeleted} onClick={() => setShowsDeleted(!showsDeleted)}>
-          Deleted ({deleted.length})
+          Deleted{deleted.isLoaded && ` (${deleted.rows.length}${deleted.hasMore ? '+' : ''})`}
         </button>
       </div>
       <div className="columns">
         {showsDeleted ? (
-          <DeletedCards cards={deleted} send={send} />
+          <DeletedCards cards={deleted.rows} isLoaded={isLoaded} send={send} />
         ) : isMine ? (
           boards.map(({ id, value: { name } }) => (
             <section key={id} aria-label={name}>
@@ -64,6 +81,7 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
           <Columns board={id} names={columnsOf(id)} cards={cards} openId={openId} open={open} send={send} />
         )}
       </div>
+      <OfflineDescriptions cards={cards} />
       {openId && (
         <CardDetails
           key={openId}
@@ -77,12 +95,22 @@ export function Board({ id, boards, send }: { id: string; boards: readonly Board
   );
 }
 
-function DeletedCards({ cards, send }: { cards: readonly Row<Card>[]; send: Send }) {
+function DeletedCards({
+  cards,
+  isLoaded,
+  send,
+}: {
+  cards: readonly Row<Card>[];
+  isLoaded: boolean;
+  send: Send;
+}) {
   const erase = ({ id, value }: Row<Card>) =>
     confirm(`Erase “${value.title}” and its history permanently?`) && void send(id, 'erase');
   return (
     <section className="deleted" aria-label="Deleted cards">
-      <h2>{cards.length === 0 ? 'No deleted cards' : 'Deleted cards do not count against the quota'}</h2>
+      <h2>
+        {isLoaded && cards.length === 0 ? 'No deleted cards' : 'Deleted cards do not count against the quota'}
+      </h2>
       <ul>
         {cards.map((card) => (
           <li key={card.id}>

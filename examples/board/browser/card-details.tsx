@@ -4,7 +4,7 @@ import { EditorView, keymap } from '@codemirror/view';
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next';
 import { liveText } from '@atoll/client/live-text';
 import { isDeleted, users, type Card } from '../model.js';
-import { dueDays, formatDay } from './controls.js';
+import { dueDays, formatDay, useChoice } from './controls.js';
 import { OverwrittenValues } from './overwritten-values.js';
 import { live, me, useLive, type Send } from './session.js';
 
@@ -24,11 +24,14 @@ export function CardDetails({ id, columnsOf, close, send }: Props) {
   useEffect(() => {
     if (isGone) close();
   }, [isGone, close]);
+  const { update } = live.card(id);
+  const days = value ? dueDays(value) : [];
+  const column = useChoice(value?.column ?? '', (name) => update({ column: name }));
+  const assignee = useChoice(value?.assignee ?? '', (user) => update({ assignee: user || null }));
+  const due = useChoice(days[0] ?? '', (day) => update({ due: day || null }));
   if (!value || isGone) return null;
 
-  const { update } = live.card(id);
-  const { title, column, assignee, labels, votes } = value;
-  const days = dueDays(value);
+  const { title, labels, votes } = value;
   const hasVoted = votes.includes(me.id);
   function leave() {
     close();
@@ -57,7 +60,7 @@ export function CardDetails({ id, columnsOf, close, send }: Props) {
       <div className="row fields">
         <label>
           Column
-          <select value={column} onChange={({ target }) => update({ column: target.value })}>
+          <select {...column}>
             {columnsOf(value.board).map((name) => (
               <option key={name}>{name}</option>
             ))}
@@ -65,10 +68,7 @@ export function CardDetails({ id, columnsOf, close, send }: Props) {
         </label>
         <label>
           Assignee
-          <select
-            value={assignee ?? ''}
-            onChange={({ target }) => update({ assignee: target.value || null })}
-          >
+          <select {...assignee}>
             <option value="">Nobody</option>
             {users.map(({ id, name }) => (
               <option key={id} value={id}>
@@ -80,12 +80,7 @@ export function CardDetails({ id, columnsOf, close, send }: Props) {
         {days.length === 1 ? (
           <label>
             Due date
-            <input
-              type="date"
-              max="9999-12-31"
-              value={days[0] ?? ''}
-              onChange={({ target }) => update({ due: target.value || null })}
-            />
+            <input type="date" max="9999-12-31" {...due} />
           </label>
         ) : (
           <fieldset className="conflict">

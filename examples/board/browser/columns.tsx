@@ -1,7 +1,6 @@
-import { useState, type ComponentProps, type DragEvent, type KeyboardEvent } from 'react';
+import { useRef, useState, type ComponentProps, type DragEvent, type KeyboardEvent } from 'react';
 import { flushSync } from 'react-dom';
 import type { Row } from '@atoll/client/live';
-import { liveText } from '@atoll/client/live-text';
 import type { Card } from '../model.js';
 import { AddForm, Avatar, dueDays, formatDay, Unsaved } from './controls.js';
 import { live, newId, requests, useLive, type Send } from './session.js';
@@ -35,6 +34,13 @@ export function Columns({ board, names, cards, openId, open, send }: Props) {
   // One change: of two concurrent moves, the later one wins with both fields.
   const move = (id: string, column: string, next?: Row<Card>) =>
     live.card(id).update({ column, rank: rankBefore(column, next) });
+
+  /** The rank of the last card that the user has added. It may not have arrived when the next is typed. */
+  const addedRank = useRef(-Infinity);
+  function add(column: string, title: string) {
+    const rank = (addedRank.current = Math.max(rankBefore(column), addedRank.current + 1));
+    return send(newId(), 'add', { board, column, rank, title });
+  }
 
   function moveByKey({ key, shiftKey }: KeyboardEvent, { id, value: { column } }: Row<Card>) {
     const own = cardsIn(column);
@@ -84,10 +90,7 @@ export function Columns({ board, names, cards, openId, open, send }: Props) {
           />
         ))}
       </ul>
-      <AddForm
-        label="Add a card"
-        onAdd={(title) => send(newId(), 'add', { board, column, rank: rankBefore(column), title })}
-      />
+      <AddForm label="Add a card" onAdd={(title) => add(column, title)} />
     </section>
   ));
 }
@@ -97,8 +100,6 @@ type TileProps = ComponentProps<'li'> & { card: Row<Card>; isOpen: boolean };
 export function CardTile({ card, isOpen, ...props }: TileProps) {
   const { title, labels, votes, assignee } = card.value;
   const days = dueDays(card.value);
-  // A list has only the string of a text. This stores its document, so that it can be edited offline.
-  useLive(liveText(live.card(card.id), 'description'));
   return (
     <li className="card" {...props}>
       <button id={card.id} aria-expanded={isOpen}>

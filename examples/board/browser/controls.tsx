@@ -1,4 +1,4 @@
-import { useActionState } from 'react';
+import { useRef, useState, type ChangeEvent, type KeyboardEvent, type SubmitEvent } from 'react';
 import { findUser, type Card } from '../model.js';
 
 export function Avatar({ id }: { id: string }) {
@@ -12,31 +12,59 @@ export function Avatar({ id }: { id: string }) {
 
 export const Unsaved = () => <small className="unsaved">Not saved</small>;
 
-/** A line that adds something at Enter. It keeps its text if `onAdd` returns false. */
+/** A line that adds something at Enter. The user can type the next one while `onAdd` runs. */
 export function AddForm({ label, onAdd }: { label: string; onAdd: (name: string) => unknown }) {
-  const [text, action, isPending] = useActionState(async (_: string, form: FormData) => {
-    const name = String(form.get('name')).trim();
-    return name !== '' && (await onAdd(name)) === false ? name : '';
-  }, '');
+  const [pending, setPending] = useState(0);
+  const field = useRef<HTMLInputElement>(null);
+  async function add(event: SubmitEvent) {
+    event.preventDefault();
+    const input = field.current!;
+    const name = input.value.trim();
+    input.value = '';
+    if (name === '') return;
+    setPending((count) => count + 1);
+    const result = await onAdd(name);
+    setPending((count) => count - 1);
+    if (result !== false || input.value !== '') return;
+    // A name that has failed returns selected, so that the next key replaces it.
+    input.value = name;
+    input.setSelectionRange(0, name.length);
+  }
   return (
-    <form
-      className="add"
-      action={action}
-      aria-busy={isPending}
-      onSubmit={(event) => isPending && event.preventDefault()}
-    >
-      <input
-        name="name"
-        aria-label={label}
-        placeholder={`+ ${label}`}
-        defaultValue={text}
-        readOnly={isPending}
-        maxLength={100}
-        autoComplete="off"
-      />
-      {isPending && <Unsaved />}
+    <form className="add" aria-busy={pending > 0} onSubmit={(event) => void add(event)}>
+      <input ref={field} aria-label={label} placeholder={`+ ${label}`} maxLength={100} autoComplete="off" />
+      {pending > 0 && <Unsaved />}
     </form>
   );
+}
+
+/**
+ * The properties of a select or a date input. Each key changes their value, so a choice by keyboard is saved
+ * only at Enter, or when the focus leaves. Escape cancels it.
+ */
+export function useChoice(saved: string, save: (value: string) => void) {
+  const [draft, setDraft] = useState<string>();
+  const isKeyDown = useRef(false);
+  function finish(value = draft) {
+    setDraft(undefined);
+    if (value !== undefined && value !== saved) save(value);
+  }
+  return {
+    value: draft ?? saved,
+    onChange: ({ target }: ChangeEvent<HTMLSelectElement | HTMLInputElement>) =>
+      isKeyDown.current ? setDraft(target.value) : finish(target.value),
+    onKeyDown(event: KeyboardEvent) {
+      // These keys open a menu, which takes the later keys, and reports only the final choice.
+      isKeyDown.current = !event.altKey && ![' ', 'Enter', 'F4', 'Tab', 'Escape'].includes(event.key);
+      if (draft === undefined || (event.key !== 'Enter' && event.key !== 'Escape')) return;
+      finish(event.key === 'Enter' ? draft : saved);
+      event.preventDefault();
+      event.stopPropagation();
+    },
+    onKeyUp: () => (isKeyDown.current = false),
+    onPointerDown: () => (isKeyDown.current = false),
+    onBlur: () => finish(),
+  };
 }
 
 /** Leaves out the year only if it is the current one. */

@@ -1,6 +1,6 @@
 import { useSyncExternalStore } from 'react';
 import { connectLive, type Subscribable } from '@atoll/client/live';
-import { findUser, type Boards } from '../model.js';
+import { findUser, type Boards, type Card } from '../model.js';
 import schema from './live-schema.json' with { type: 'json' };
 
 // The address has the user, so an offline reload needs no request to find out who is signed in.
@@ -57,8 +57,12 @@ async function postUntilDecided(path: string, values: object): Promise<string | 
   }
 }
 
-function explain({ code, detail, message }: Record<string, string>): string {
-  if (code !== 'insufficient_escrow') return detail ?? message;
+function explain({ code, message }: { code?: string; message: string }): string {
+  // The service writes its messages for users. Those of Atoll, which have a code, are for developers.
+  if (code === undefined) return message;
+  if (code === 'mutation_reused' || code === 'precondition_failed')
+    return 'Another user has changed this card in the meantime. Check it, and try again.';
+  if (code !== 'insufficient_escrow') return 'The service has rejected this. Reload the page, and try again.';
   return live.team(me.team).current().value?.cardsLeft.value === 0
     ? 'Your team has used its quota of cards. Delete a card first.'
     : 'This region has used its share of the quota. The rest is available when the regions are connected.';
@@ -68,13 +72,14 @@ function explain({ code, detail, message }: Record<string, string>): string {
  * Sends a request like `post`, but shows the reason of a failure, and returns whether the request has
  * succeeded.
  */
-export type Send = (id: string, action: Action, values?: object) => Promise<boolean>;
+export type Send = (id: string, action: Action, values?: Partial<Card>) => Promise<boolean>;
 type Action = 'add' | 'delete' | 'restore' | 'erase';
 
 const otherTabs = new BroadcastChannel(`sign-out ${me.id}`);
 otherTabs.onmessage = forgetUser;
 
 function forgetUser() {
+  sessionStorage.clear();
   setBusyCards([]);
   location.replace('/');
 }

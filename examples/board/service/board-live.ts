@@ -20,7 +20,7 @@ export class BoardLive extends LiveController<Boards> {
     card: {
       read: ({ id, request }) => isOfTeam(id, request.user),
       query: ({ index, where, user, request }) =>
-        index === 'byBoard' ? isOfTeam(where.board, request.user) : where.assignee === user,
+        index === 'ofBoard' ? isOfTeam(where.board, request.user) : where.assignee === user,
       // The region stores the change only if the fields of `card` that this rule reads are unchanged.
       change: ({ id, value: card, operation, user, request }) => {
         // The change would create the card, without counting against the quota.

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { AtollError, type ConflictPage, type ConflictSide, type Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll, type InjectedClient } from '@atoll/nestjs';
-import { isDeleted, isOfTeam, type Boards, type Overwritten, type User } from '../model.js';
+import { isDeleted, isOfTeam, restoresMax, type Boards, type Overwritten, type User } from '../model.js';
 
 export const REGION_CLIENT = Symbol('region client');
 
@@ -17,6 +17,8 @@ const newCard = z.object({
   rank: z.number(),
   title: z.string(),
 });
+/** An erasure stops restores only this long, because its request may be interrupted. */
+const erasingMillis = 15_000;
 const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
 // A value is invalid, or another request has created the card. So no attempt of this request adds one.
 const cannotBeCreated = (error: unknown) =>
@@ -64,8 +66,15 @@ export class CardsController {
   async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
     const card = await this.read(id, user);
     if (!isDeleted(card)) return;
-    if (card.erasingAt === card.toggles) throw new HttpException(`“${card.title}” is being erased.`, 409);
+    // The browser retries after a 503.
+    if (card.erasingAt === card.toggles && Date.now() < (card.erasingUntil ?? 0))
+      throw new HttpException(`“${card.title}” is being erased.`, 503);
     const toggles = (card.toggles ?? 0) + 1;
+    if (toggles > 2 * restoresMax)
+      throw new HttpException(
+        `“${card.title}” was restored ${restoresMax} times. Add it as a new card.`,
+        409,
+      );
     const session = this.once(id, toggles, user);
     await session.take(`card ${id}`, oneCard(user), {
       work: () => toggle(session, id, toggles),
@@ -87,12 +96,21 @@ export class CardsController {
     const notDeleted = new HttpException(`“${card.title}” is not deleted, so it was not erased.`, 409);
     if (!isDeleted(card)) throw notDeleted;
     const everywhere = { ifExists: true, acks: 'all', maxWaitMillis: 1_000 } as const;
-    await session.card.update(id, { erasingAt: { raise: card.toggles! } }, everywhere);
+    // Each attempt writes another time, so this write is not a part of the request that is retried.
+    const { card: cards } = this.atoll.session({ detached: true, user: user.id });
+    const until = Date.now() + erasingMillis;
+    await cards.update(
+      id,
+      { erasingAt: { raise: card.toggles! }, erasingUntil: { raise: until } },
+      everywhere,
+    );
     // The read then has each restore that ended up to half a second after that update.
     await setTimeout(1_500);
-    const { value } = await session.card.read(id, { consistency: 'bounded;max=1000ms' });
+    const { value } = await cards.read(id, { consistency: 'bounded;max=1000ms' });
     if (value === null) return;
     if (value.toggles !== card.toggles) throw notDeleted;
+    // The erasure needs time to reach the other regions.
+    if (Date.now() > until - erasingMillis / 2) throw new HttpException('The regions are too slow.', 503);
     const erasure = { type: 'card', id, reason: 'erased on the board', dryRun: false };
     const mutationId = session.headersFor('erase')['idempotency-key'];
     await eraseEntity(this.region, erasure, { user: user.id, mutationId });

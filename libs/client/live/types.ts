@@ -88,6 +88,11 @@ export interface RowsSnapshot<Value> {
   /** The rows in the order of the query. The user's own changes add, remove and move rows at once. */
   readonly rows: readonly Row<Value>[];
   readonly hasMore: boolean;
+  /**
+   * False until this browser has a result from the service, for example offline in a list that was never
+   * opened. `rows` then has only entities that the user has changed.
+   */
+  readonly isLoaded: boolean;
   readonly state: LiveState;
   /** Why the service rejects the query. */
   readonly reason: string | undefined;

@@ -109,7 +109,6 @@ describe('a history', () => {
       [{ field: 'counter', op: 'increment', by: -2 }, 'counter −2'],
       [{ field: 'counter', op: 'reset', from: -2, to: -3 }, 'counter set to -3'],
       [{ field: 'grown', op: 'increment', by: 2 }, 'grown +2'],
-      [{ field: 'grown', op: 'set', value: 9, basedOn: 2 }, 'grown raised to 9'],
       [{ field: 'units', op: 'increment', by: 20 }, 'units +20'],
       [{ field: 'units', op: 'spend', by: 6 }, 'units −6'],
       [{ field: 'units', op: 'reserve', by: 2, forMillis: 600_000 }, 'units 2 reserved'],
@@ -121,12 +120,18 @@ describe('a history', () => {
       [{ field: 'text', op: 'splice', at: 0, insert: 'a' }, 'text edited'],
     ];
     for (const [operation] of steps) await write(us, 'all', operation);
+    const all = { type: 'all', id: 'all' };
+    await us.change(
+      all,
+      { operations: [set('grown', 9)], observed: (await us.read(all)).version },
+      { mutationId: randomUUID() },
+    );
     await converge();
     await write(eu, 'all', { field: 'units', op: 'spend', by: 11 });
     await show('all');
     const shown = await page.locator('.history tbody td:nth-child(3)').allInnerTexts();
     const { out } = await runAtoll({ us: us.url }, ['history', 'all', 'all', '--limit', '50']);
-    for (const words of [...steps.map((step) => step[1]), 'units −11']) {
+    for (const words of [...steps.map((step) => step[1]), 'grown raised to 9', 'units −11']) {
       expect(shown).toContain(words);
       expect(out).toContain(`  ${words.replace('paid', '"paid"')}\n`);
     }

@@ -295,6 +295,7 @@ export class List implements Watcher {
     return {
       rows: select ? page.rows.map(selected) : page.rows,
       hasMore: page.hasMore,
+      isLoaded: !this.isStarting && this.shownResult !== undefined,
       state: this.stateOf(() => page),
       reason: listState.name === 'denied' ? listState.reason : undefined,
     };
