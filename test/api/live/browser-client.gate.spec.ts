@@ -14,6 +14,7 @@ import {
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { connectLive, serverTime, type LiveState, type Subscribable } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
+import { describeType } from '@atoll/core/entity/describe-type.js';
 import type { LiveRules } from '@atoll/nestjs';
 import { LiveService } from '@atoll/nestjs/internal';
 import { useTwoRegions } from '../two-regions.js';
@@ -860,6 +861,39 @@ describe('a list', () => {
     await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
 
     item.change({ field: 'gift', op: 'enable' });
+    slowStore.resolve();
+    await expect.poll(() => item.current().value?.any).toBe(1);
+    expect(shown).toEqual(new Set([0]));
+  });
+
+  it('does not show a first value from a row that the change of another tab keeps from the store', async () => {
+    await items().change('frozen', set('list', 'frozen'));
+    const { value, seen } = await regionOf(client('us'), 'us').read({ type: 'item', id: 'frozen' });
+    const browser = startBrowser();
+    browser.proxy = (body) => body.includes('"changes"') && 503;
+    const live = browser.open();
+    const item = live.item('frozen');
+    const shown = new Set<number | undefined>();
+    item.subscribe(() => item.current().value && shown.add(item.current().value?.likes));
+    await expect.poll(() => browser.requests.length).toBeGreaterThan(0);
+    // This tab was frozen, while another one loaded the entity and changed it.
+    const missed = { state: 'waiting', id: 'other', kind: 'update', operations: [set('any', 1)], tries: 0 };
+    const { fields } = describeType(liveSchema.entityTypes.get('item')!);
+    await items().change('frozen', like);
+    const slowStore = Promise.withResolvers<void>();
+    const update = browser.store.update.bind(browser.store);
+    vi.spyOn(browser.store, 'update').mockImplementation((...args) =>
+      slowStore.promise.then(() => update(...args)),
+    );
+    const changes = [{ ...missed, seen, saw: [] }];
+    await update(
+      'item/frozen',
+      (record) => ({ ...record, value, fields, seen, after: seen, changes }) as never,
+    );
+    const list = live.item.list('byList', { where: { list: 'frozen' } });
+    keep(list);
+    await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
+
     slowStore.resolve();
     await expect.poll(() => item.current().value?.any).toBe(1);
     expect(shown).toEqual(new Set([0]));

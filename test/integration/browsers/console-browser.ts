@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
+import { setTimeout } from 'node:timers/promises';
 import { chromium, type Browser, type Locator, type Page } from 'playwright-core';
 import type { TestContext } from 'vitest';
 import { requiredProgram } from '../../required-program.js';
@@ -52,12 +53,14 @@ export class ConsoleBrowser {
   }
 }
 
-/** Gives each request of the tab the latency of a distant network. */
+const latencyMillis = 300;
+
+/** Delays each request of the tab. Chromium's own emulation would override Playwright's offline mode. */
 export async function addLatency(page: Page): Promise<void> {
-  const session = await page.context().newCDPSession(page);
-  await session.send('Network.enable');
-  const unlimited = { downloadThroughput: -1, uploadThroughput: -1 };
-  await session.send('Network.emulateNetworkConditions', { offline: false, latency: 300, ...unlimited });
+  await page.route('**/*', async (route) => {
+    await setTimeout(latencyMillis);
+    await route.fallback();
+  });
 }
 
 /** The pace of a person's keys. */

@@ -117,15 +117,12 @@ describe('a history', () => {
       [{ field: 'flag', op: 'disable' }, 'flag disabled'],
       [{ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 3 } }, 'lines › tea +3'],
       [{ field: 'lines', op: 'remove', key: 'tea' }, 'lines › tea removed'],
-      [{ field: 'text', op: 'splice', at: 0, insert: 'a' }, 'text edited'],
+      [{ field: 'text', op: 'splice', index: 0, delete: 0, insert: 'a' }, 'text edited'],
     ];
     for (const [operation] of steps) await write(us, 'all', operation);
     const all = { type: 'all', id: 'all' };
-    await us.change(
-      all,
-      { operations: [set('grown', 9)], observed: (await us.read(all)).version },
-      { mutationId: randomUUID() },
-    );
+    const ifMatch = (await us.read(all)).version;
+    await us.change(all, { operations: [set('grown', 9)] }, { mutationId: randomUUID(), ifMatch });
     await converge();
     await write(eu, 'all', { field: 'units', op: 'spend', by: 11 });
     await show('all');

@@ -92,10 +92,11 @@ it('has the current description of each own card offline, and says that its boar
   await write('card', 'acme:Mine', { assignee: 'ada' });
   const ada = await open(context, 'Launch');
   const synced = ada.page.waitForResponse(
-    async (response) => response.url().endsWith('/sync') && (await response.text()).includes('Old. New.'),
+    (response) => response.url().endsWith('/sync') && response.request().postData()!.includes('acme:Mine'),
+    { timeout: 30_000 },
   );
   await write('card', 'acme:Mine', {}, append(' New.', 4));
-  await synced;
+  await (await synced).finished();
   await ada.goOffline();
   const missing = ada.frame.getByText('Cards may be missing');
   expect(await missing.count()).toBe(0);

@@ -181,7 +181,9 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     const known = { fields, row, hasNewerFields: !tab.mayShow(entity.type, record.fields) };
     if (withNewerRow(record, known) === record) return;
     takenRow = row;
-    if (isShown && record.value !== undefined) transactInBackground((found) => withNewerRow(found, known));
+    // A new object gets its first value at once.
+    if (isShown && (isLoaded || record.value !== undefined))
+      transactInBackground((found) => withNewerRow(found, known));
     else append(known);
   }
 
