@@ -130,7 +130,8 @@ describe('a history', () => {
     const { out } = await runAtoll({ us: us.url }, ['history', 'all', 'all', '--limit', '50']);
     for (const words of [...steps.map((step) => step[1]), 'grown raised to 9', 'units −11']) {
       expect(shown).toContain(words);
-      expect(out).toContain(`  ${words.replace('paid', '"paid"')}\n`);
+      // A terminal quotes every string.
+      expect(out.replace(/"(\p{L}+)"/gu, '$1')).toContain(`  ${words}\n`);
     }
     expect(shown).toContainEqual(expect.stringMatching(/^units escrow to take \d+ given to eu$/));
     expect(shown.filter((words) => words.startsWith('units +'))).toEqual(['units +20']);
