@@ -41,7 +41,7 @@ export function formatPlain(text: string): string {
 export const formatEntity = (type: string, id: string): string => `${type}/${id}`;
 
 /** The key of a map. Its value can follow after a space. */
-export const formatKey = (key: string): string => (/^$|[ ,›]/.test(key) ? `"${key}"` : key);
+export const formatKey = (key: string): string => (/^$|^"|[ ,›]/.test(key) ? `"${key}"` : key);
 
 /** What reads as another type of JSON, as several values, or as a word that the screens use for no value. */
 const ambiguousValue =
@@ -51,13 +51,6 @@ const ambiguousValue =
 export function formatValue(value: Json): string {
   if (typeof value !== 'string' || showsJson.value) return formatJson(value);
   return ambiguousValue.test(value) ? `"${value}"` : value;
-}
-
-/** The string of a text that is one value with the quotes of `formatValue`; else `undefined`. */
-export function withoutQuotes(text: string): string | undefined {
-  const inner = text.slice(1, -1);
-  const isOne = !showsJson.value && formatValue(inner) === text && !/", "|" or "/.test(text);
-  return isOne && text !== '' ? inner : undefined;
 }
 
 export const notation = (): Notation => ({

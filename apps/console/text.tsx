@@ -1,8 +1,8 @@
 import type { ComponentChildren } from 'preact';
 import { shorten } from './format.js';
-import { emojiOrInvisible, withoutQuotes } from './format-value.js';
+import { emojiOrInvisible, showsJson } from './format-value.js';
 
-/** Also spaces that a reader cannot count, and letters with combining marks. */
+/** Matches an emoji, an invisible character, a space that a reader cannot count, or a letter with marks. */
 const hardToSee = new RegExp(
   String.raw`${emojiOrInvisible.source}|(?<=^| ) | (?=$| )|[\p{L}\p{N}]\p{M}+`,
   emojiOrInvisible.flags,
@@ -13,13 +13,19 @@ const signs: Readonly<Record<string, string>> = { ' ': '·', '\n': '↵', '\t': 
 const codeOf = (character: string): string =>
   `U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}`;
 
+interface TextProps {
+  readonly text: string;
+  /** True if quotes around the whole text are those of `formatValue`, and are not stored. */
+  readonly isValue?: boolean | undefined;
+}
+
 /**
  * Data of users, with its stored characters. The style adds a sign to each invisible character, and the
  * quotes of a value. A browser copies neither.
  */
-export function Text({ text }: { readonly text: string }) {
-  const inner = withoutQuotes(text);
-  return inner === undefined ? <>{marked(text)}</> : <q>{marked(inner)}</q>;
+export function Text({ text, isValue }: TextProps) {
+  const isQuoted = isValue && !showsJson.value && /^".*"$/s.test(text);
+  return isQuoted ? <q>{marked(text.slice(1, -1))}</q> : <>{marked(text)}</>;
 }
 
 function marked(text: string): ComponentChildren[] {
@@ -42,12 +48,12 @@ function marked(text: string): ComponentChildren[] {
 }
 
 /** A string from a client, of any length. A long one shows its beginning, and opens on request. */
-export function LongText({ text }: { readonly text: string }) {
+export function LongText({ text, isValue }: TextProps) {
   const beginning = shorten(text);
   if (beginning === text)
     return (
       <span class="text">
-        <Text text={text} />
+        <Text text={text} isValue={isValue} />
       </span>
     );
   return (
@@ -55,7 +61,7 @@ export function LongText({ text }: { readonly text: string }) {
       <summary>
         <Text text={beginning} />
       </summary>
-      <Text text={text} />
+      <Text text={text} isValue={isValue} />
     </details>
   );
 }

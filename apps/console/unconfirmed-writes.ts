@@ -23,6 +23,11 @@ export function formatWriteError(error: AtollError): string {
 export class UnconfirmedWrites<Result> {
   private readonly writes = new Map<string, PreparedWrite<Result>>();
 
+  /** The next attempt is a new write. Only for one that is harmless if an earlier attempt took effect. */
+  forget(intention: string): void {
+    this.writes.delete(intention);
+  }
+
   /**
    * @param intention is equal for two attempts of the user at the same change
    * @param prepare is called unless the intention has an unconfirmed write

@@ -4,11 +4,11 @@ import { regionOf } from '@atoll/core/clocks/dot.js';
 import { readCounterChange, type CounterAction } from '@atoll/core/crdt/escrow/counter-change.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 
-/** How a terminal or a page shows the data of users. */
+/** How a terminal or a browser shows the data of users. */
 export interface Notation {
   readonly key: (key: string) => string;
   readonly value: (value: Json) => string;
-  /** Present: it shows a change as it is stored, and not in words. */
+  /** If set, a change is shown as it is stored, and not in words. */
   readonly change?: ((change: Json) => string) | undefined;
 }
 
@@ -21,7 +21,7 @@ export function describeEntry({ kind, state, changes }: HistoryEntry, notation: 
   );
 }
 
-/** Whether a region with an event in this state waits for nothing. */
+/** Whether a region has finished with an event in this state. */
 export const isSettled: Readonly<Record<HistoryEntry['state'], boolean>> = {
   applied: true,
   duplicate: true,
@@ -31,7 +31,7 @@ export const isSettled: Readonly<Record<HistoryEntry['state'], boolean>> = {
   quarantined: false,
 };
 
-/** Why an event, or a part of it, has no effect; empty if it has. */
+/** Why an event, or a part of it, has no effect; empty if it takes effect. */
 export function describeOutcome({ state, reason, lost }: HistoryEntry): string {
   if (state === 'duplicate') return 'duplicate: another attempt of this write takes effect';
   if (state === 'discarded') return 'discarded by a new leader';
@@ -90,7 +90,7 @@ function describeAction(action: CounterAction): string {
     case 'claim':
       return 'first escrow claimed';
     case 'transfer':
-      return `escrow to ${action.side === 'spend' ? 'take' : 'add'} ${action.by} given to ${regionOf(action.to)}`;
+      return `escrow of ${action.by}${action.side === 'spend' ? '' : ' for increments'} given to ${regionOf(action.to)}`;
     case 'revoke':
       return `escrow of ${regionOf(action.holder)} revoked`;
   }

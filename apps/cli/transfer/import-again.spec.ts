@@ -51,6 +51,8 @@ describe.each(['customer', 'member', 'account'] as const)('an erased %s', (type)
     expect([code, out]).toEqual([1, '6 lines: 1 created, 0 changed, 0 unchanged, 5 rejected; 1 deleted\n']);
     for (const [at, id] of erased.entries()) expect(err).toContain(`line ${at + 2}: "${id}" was erased`);
     expect(readFileSync(rejected, 'utf8')).toBe('id,name\n');
+    expect(await importInto(type, lines(['ben']), '--existing')).toMatchObject({ code: 1 });
+    expect(await importInto(type, lines(['ben']), '--existing', '--restoring')).toMatchObject({ code: 0 });
     expect(await listed()).toEqual(['deleted', 'deleted']);
   });
 

@@ -1,6 +1,7 @@
 import { fstatSync, statSync } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
+import { AtollError, type RegionClient } from '@atoll/client/admin';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { connectRegion } from '../commands/endpoints.js';
@@ -43,6 +44,7 @@ export async function runImport(
     throw usage('standard input cannot have both the token and the lines: name a file, or set ATOLL_TOKEN');
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
+  await requireErasedIds(region, type);
   const file = isFromInput ? undefined : await openFile(path, 'r');
   let rejectedFile: FileHandle | undefined;
   const ids = new InputIds();
@@ -53,7 +55,15 @@ export async function runImport(
     const isRestoring = flags.restoring === true;
     const isDryRun = flags.mirror === true && flags.apply !== true;
     const maxWaitMillis = flags.maxWait;
-    const writer = new ValueWriter({ region, type, isAlone, isRestoring, isDryRun, maxWaitMillis });
+    const writer = new ValueWriter({
+      region,
+      type,
+      isAlone,
+      isRestoring,
+      isDryRun,
+      maxWaitMillis,
+      findsErased: true,
+    });
     const errors = new ErrorGroups((line) => output.warn(line));
     const mirror = flags.mirror
       ? new Mirror({
@@ -106,7 +116,7 @@ export async function runImport(
           : undefined,
         onReset: (fields) => mirror?.noteReset(fields),
         async onRejected(lines) {
-          // Each erased id has to be removed from the source, so none is only counted.
+          // Each erased id has to be removed from the source, so print each one.
           for (const { number, reason, isErased } of lines)
             if (isErased) output.warn(`line ${number}: ${reason}`);
             else errors.add(`line ${number}`, reason);
@@ -154,6 +164,17 @@ export async function runImport(
     ids.close();
     await Promise.all([file?.close(), rejectedFile?.close()]);
   }
+}
+
+/** A region of 0.2 would reject each line, because it cannot say which ids were erased. */
+async function requireErasedIds(region: RegionClient, { name }: EntityTypeDescription): Promise<void> {
+  await region.readMany(name, ['any'], { erased: true }).catch((error: unknown) => {
+    // The import retries or reports all other errors.
+    if (error instanceof AtollError && error.code === 'invalid_request')
+      throw usage(
+        `${region.region} runs an earlier version of Atoll; upgrade it first, or use the CLI of its version`,
+      );
+  });
 }
 
 function describeTitle(text: string): string {

@@ -29,7 +29,7 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .option('--apply', 'with --mirror: make the changes; without it, they are only counted')
     .option(
       '--restoring',
-      'the lines are an export: required fields may be missing, and values are stored unchanged',
+      'the lines are an export: required fields may be missing, values are stored unchanged, and erased ids are created again',
     )
     .option(
       '--ignore <names>',

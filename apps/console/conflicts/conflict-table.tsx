@@ -173,7 +173,7 @@ export function ConflictTable({
                     </div>
                     {result && (
                       <p class="result" role={result.isRestored ? 'status' : 'alert'} tabIndex={0}>
-                        {result.text}
+                        <Text text={result.text} />
                       </p>
                     )}
                   </td>
@@ -199,7 +199,7 @@ function Side({ side: { region, caller, note, time }, text, regions, isRestored,
   return (
     <div class={`side region-${regions.indexOf(region)}`}>
       <div>
-        <LongText text={text} />
+        <LongText text={text} isValue />
         <small>
           by {callerName(caller) || 'a client'} in <b>{region}</b>,{' '}
           <time>{formatMoment(time.wallMillis)}</time>

@@ -174,7 +174,7 @@ function Origin({ choice: { side, text } }: { readonly choice: Choice }) {
     <>
       <h3>{side?.region ?? 'Both'}</h3>
       <div class="value">
-        <LongText text={text} />
+        <LongText text={text} isValue />
       </div>
       <dl>
         {rows

@@ -51,7 +51,7 @@ export function isInEffect(
   if (!type || !value || conflict.metBy === null) return false;
   const restoration = restoreSide(type, conflict, side, present);
   // An increment that lost to a delete is not written again while the entity exists.
-  if ('reason' in restoration) return conflict.field === '*';
+  if ('reason' in restoration) return restoration.reason.includes('could count twice');
   const text = savedTextOf(conflict, side);
   if (text !== undefined) return valueAt(value, [conflict.field, ...conflict.path]) === text;
   return restoration.operations.every(({ field, ...operation }) => {

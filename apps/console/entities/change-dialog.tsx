@@ -67,7 +67,10 @@ function ChangeForm({ view, description, fields }: ChangeFormProps) {
     const unchanged = isBased && (await unchangedFieldsInBrowser(value, [field.name], description.fields));
     const body = { operations: [operation], ...(isBased && { observed: version }) };
     return {
-      intention: JSON.stringify(body),
+      intention: JSON.stringify(operation),
+      outdated: isBased
+        ? `This attempt wrote nothing: ${field.name} has changed since you opened this form. Check it, and press Change again.`
+        : undefined,
       send: (client, mutationId, note) =>
         client.change(
           view.entity,
@@ -81,10 +84,9 @@ function ChangeForm({ view, description, fields }: ChangeFormProps) {
     formName.value = label;
     entered.value = undefined;
   };
-  const outdated = `Nothing was written: ${field.name} has changed since you opened this form. Check it, and press Change again.`;
 
   return (
-    <WriteDialog view={view} basis={basis} action="Change" plan={plan} outdated={outdated}>
+    <WriteDialog view={view} basis={basis} action="Change" plan={plan}>
       <label>
         Field
         <select value={field.name} onChange={({ currentTarget }) => choose(currentTarget.value, '')}>
@@ -114,7 +116,7 @@ function ChangeForm({ view, description, fields }: ChangeFormProps) {
       )}
       {!needsNoBasis(form) && (
         <div class="present">
-          Now <LongText text={formatField(definition, present)} />
+          Now <LongText text={formatField(definition, present)} isValue={typeof present === 'string'} />
         </div>
       )}
       {form.argument !== undefined && (

@@ -22,7 +22,9 @@ function DeleteForm({ view }: { readonly view: EntityView }) {
   const basis = useBasis(view);
   const { value = null, version = '-' } = basis.entities.value.get(basis.region.value) ?? {};
   const plan = (): PlannedWrite => ({
-    intention: version,
+    intention: 'delete',
+    outdated:
+      'This attempt deleted nothing: the entity has changed since you opened this form. Check it again.',
     // Only a batch can give a delete a note.
     async send(client, mutationId, note) {
       const change = { ...view.entity, kind: 'delete', ifMatch: version, mutationId, note } as const;
@@ -30,9 +32,8 @@ function DeleteForm({ view }: { readonly view: EntityView }) {
       if (outcome?.ok === false) throw new RequestRejected(outcome.error);
     },
   });
-  const outdated = 'Nothing was deleted: the entity has changed since you opened this form. Check it again.';
   return (
-    <WriteDialog view={view} basis={basis} action="Delete" plan={plan} outdated={outdated}>
+    <WriteDialog view={view} basis={basis} action="Delete" plan={plan}>
       <div class="present">
         Now <LongText text={value === null ? 'It does not exist here.' : formatFields(value)} />
       </div>

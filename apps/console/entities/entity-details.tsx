@@ -1,8 +1,10 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
-import type { EntityTypeDescription } from '@atoll/api/types.js';
+import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { describeEntry, describeOutcome } from '@atoll/cli/console/describe-history.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { hint } from '../hints.js';
 import { ChangeDialog } from './change-dialog.js';
 import { DeleteDialog } from './delete-dialog.js';
@@ -12,7 +14,7 @@ import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js'
 import { commandToShow, commandToUndo } from './shell-commands.js';
 import { ConflictTable } from '../conflicts/conflict-table.js';
 import { keyOf } from '../conflicts/describe-conflict.js';
-import { formatEntity, formatField, formatJson, formatKey, notation } from '../format-value.js';
+import { formatEntity, formatField, formatJson, notation } from '../format-value.js';
 import { useListPlace } from '../list-place.js';
 import { callerName, formatList, formatMoment, shorten } from '../format.js';
 import { LongText, Text } from '../text.js';
@@ -152,7 +154,7 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
   if (sentences.length === 0 && answering.length > 1) {
     // A missing change can be older than the loaded part of the history.
     const isEqual = valueRows(view, description).every(
-      ({ texts }) => new Set(presentTexts(view, texts)).size === 1,
+      ({ cells }) => new Set(presentIdentities(view, cells)).size === 1,
     );
     sentences.push(
       isEqual ? `It is equal in ${formatList(answering)}.` : `It differs between ${formatList(answering)}.`,
@@ -163,9 +165,11 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
   return sentences.join(' ');
 }
 
-/** The texts of the regions that answer now. */
-function presentTexts({ regions, failures }: EntityView, texts: ValueRow['texts']): readonly string[] {
-  return regions.flatMap((region, index) => (failures.value.has(region) ? [] : (texts[index] ?? [])));
+/** The values of the regions that answer now. */
+function presentIdentities({ regions, failures }: EntityView, cells: ValueRow['cells']): readonly string[] {
+  return regions.flatMap((region, index) =>
+    failures.value.has(region) ? [] : (cells[index]?.identity ?? []),
+  );
 }
 
 /** A line of the table of values: a field, or a key of a map. */
@@ -173,7 +177,24 @@ interface ValueRow {
   readonly field: string;
   readonly key: string | undefined;
   readonly policy: string;
-  readonly texts: readonly (string | undefined)[];
+  /** By region; `undefined` without an answer. */
+  readonly cells: readonly (ValueCell | undefined)[];
+}
+
+interface ValueCell {
+  readonly text: string;
+  /** Different values can have the same text, such as two sets whose elements contain commas. */
+  readonly identity: string;
+  readonly isString: boolean;
+}
+
+function cellOf(
+  definition: PolicyDefinition,
+  value: Json | undefined,
+  text = formatField(definition, value),
+): ValueCell {
+  const identity = definition.kind === 'units' || value === undefined ? text : canonicalText(value);
+  return { text, identity, isString: typeof value === 'string' };
 }
 
 function valueRows({ regions, answers }: EntityView, { fields }: EntityTypeDescription): readonly ValueRow[] {
@@ -190,20 +211,20 @@ function valueRows({ regions, answers }: EntityView, { fields }: EntityTypeDescr
       return [
         {
           ...row,
-          texts: here.map((value) => (value === undefined ? undefined : formatField(definition, value))),
+          cells: here.map((value) => (value === undefined ? undefined : cellOf(definition, value))),
         },
       ];
     return [
-      { ...row, texts: here.map(() => '') },
+      { ...row, cells: here.map(() => cellOf(definition, undefined, '')) },
       ...keys.map((key) => ({
         field,
         key,
         policy: '',
-        texts: here.map((value) => {
+        cells: here.map((value) => {
           if (value === undefined) return undefined;
           const found = isObject(value) ? propertyOf(value, key) : undefined;
           // An entry with the value `null` is not a missing entry.
-          return found === null ? 'null' : formatField(entry, found);
+          return cellOf(entry, found, found === null ? 'null' : undefined);
         }),
       })),
     ];
@@ -234,23 +255,23 @@ function Values({
           </tr>
         </thead>
         <tbody>
-          {valueRows(view, description).map(({ field, key, policy, texts }) => (
+          {valueRows(view, description).map(({ field, key, policy, cells }) => (
             <tr key={JSON.stringify([field, key])}>
               <th scope="row" class={key === undefined ? '' : 'key'}>
-                <LongText text={key === undefined ? field : formatKey(key)} />
+                <LongText text={key ?? field} />
               </th>
-              {texts.map((text, index) => (
+              {cells.map((cell, index) => (
                 <td
                   key={regions[index]}
                   class={
                     failures.value.has(regions[index] ?? '')
                       ? 'old'
-                      : isOdd(text, presentTexts(view, texts))
+                      : isOdd(cell?.identity, presentIdentities(view, cells))
                         ? 'odd'
                         : ''
                   }
                 >
-                  <LongText text={text ?? '?'} />
+                  <LongText text={cell?.text ?? '?'} isValue={cell?.isString} />
                 </td>
               ))}
               <td class="note">{policy}</td>

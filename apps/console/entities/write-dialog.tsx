@@ -31,6 +31,8 @@ export function useBasis({ regions, answers, failures }: EntityView): Basis {
 export interface PlannedWrite {
   /** See `UnconfirmedWrites`. */
   readonly intention: string;
+  /** The message if another write has come first. Absent if the write has no basis. */
+  readonly outdated?: string | undefined;
   readonly send: (client: RegionCalls, mutationId: string, note: string | undefined) => Promise<unknown>;
 }
 
@@ -41,13 +43,11 @@ interface WriteDialogProps {
   readonly action: string;
   /** @throws SyntaxError, RangeError for a wrong input */
   readonly plan: (data: FormData) => PlannedWrite | Promise<PlannedWrite>;
-  /** The message if another write has come first. */
-  readonly outdated: string;
   readonly children: ComponentChildren;
 }
 
 /** One opening of a form for one write, in one region. No input and no mutation id is kept for the next. */
-export function WriteDialog({ view, basis, action, plan, outdated, children }: WriteDialogProps) {
+export function WriteDialog({ view, basis, action, plan, children }: WriteDialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const writes = useMemo(() => new UnconfirmedWrites<unknown>(), []);
@@ -57,13 +57,15 @@ export function WriteDialog({ view, basis, action, plan, outdated, children }: W
   const isSending = useSignal(false);
 
   /** Shows the present entity, if another write is the cause of a failed precondition. */
-  const explain = async (error: AtollError, region: string): Promise<string> => {
-    if (error.code !== 'precondition_failed') return formatWriteError(error);
+  const explain = async (error: AtollError, region: string, planned?: PlannedWrite): Promise<string> => {
+    if (error.code !== 'precondition_failed' || planned?.outdated === undefined)
+      return formatWriteError(error);
     const present = await readEntity(region, view.entity).catch(() => undefined);
     if (!present || present.version === basis.entities.value.get(region)?.version)
       return formatWriteError(error);
     basis.entities.value = new Map(basis.entities.value).set(region, present);
-    return outdated;
+    writes.forget(planned.intention);
+    return planned.outdated;
   };
 
   const write = async (data: FormData): Promise<void> => {
@@ -71,8 +73,10 @@ export function WriteDialog({ view, basis, action, plan, outdated, children }: W
     const region = basis.region.value;
     note.current = String(data.get('note')).trim();
     isSending.value = true;
+    let planned: PlannedWrite | undefined;
     try {
-      const { intention, send } = await plan(data);
+      planned = await plan(data);
+      const { intention, send } = planned;
       await writes.send(intention, region, () => {
         const mutationId = newMutationId(region);
         return (to) => send(clientOf(to), mutationId, note.current || undefined).catch(ignoreReuse);
@@ -83,7 +87,7 @@ export function WriteDialog({ view, basis, action, plan, outdated, children }: W
       if (error instanceof SyntaxError)
         message.value = 'The value must be JSON, such as "text", 1 or {"a":1}.';
       else if (error instanceof RangeError) message.value = error.message;
-      else if (error instanceof AtollError) message.value = await explain(error, region);
+      else if (error instanceof AtollError) message.value = await explain(error, region, planned);
       else throw error;
     } finally {
       isSending.value = false;

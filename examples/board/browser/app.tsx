@@ -25,13 +25,15 @@ export default function App() {
   const unsaved = pending + useLive(requests).length;
   const state = liveState === 'fresh' && unsaved > 0 ? 'syncing' : liveState;
   const boardList = live.board.list('byTeam', { where: { team: me.team } });
-  const { rows: boards, hasMore, isLoaded } = useLive(boardList);
+  const { rows: boards, hasMore, isLoaded, state: listState } = useLive(boardList);
   const mine = useLive(listCards('mine', 'present')).rows; // stored for offline use
   const [current, choose] = useState(sessionStorage.getItem(boardKey) ?? undefined);
   useEffect(() => void (current && sessionStorage.setItem(boardKey, current)), [current]);
   const [problem, setProblem] = useState<Problem>();
   // The first board is chosen only once, because a new board can sort before it.
-  if (current === undefined && boards[0]) choose(boards[0].id);
+  const isGone =
+    listState === 'fresh' && !hasMore && current !== 'mine' && !boards.some(({ id }) => id === current);
+  if ((current === undefined || isGone) && boards[0]) choose(boards[0].id);
 
   const send: Send = async (id, action, values) => {
     const title = values?.title;

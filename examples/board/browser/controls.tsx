@@ -1,4 +1,4 @@
-import { useRef, useState, type ChangeEvent, type KeyboardEvent, type SubmitEvent } from 'react';
+import { useEffect, useRef, useState, type ChangeEvent, type KeyboardEvent, type SubmitEvent } from 'react';
 import { findUser, type Card } from '../model.js';
 
 export function Avatar({ id }: { id: string }) {
@@ -44,25 +44,29 @@ export function AddForm({ label, onAdd }: { label: string; onAdd: (name: string)
  */
 export function useChoice(saved: string, save: (value: string) => void) {
   const [draft, setDraft] = useState<string>();
-  const isKeyDown = useRef(false);
+  const keyMillis = useRef(-Infinity);
   function finish(value = draft) {
     setDraft(undefined);
     if (value !== undefined && value !== saved) save(value);
   }
+  useEffect(() => {
+    const leave = () => finish();
+    addEventListener('beforeunload', leave);
+    return () => removeEventListener('beforeunload', leave);
+  });
   return {
     value: draft ?? saved,
-    onChange: ({ target }: ChangeEvent<HTMLSelectElement | HTMLInputElement>) =>
-      isKeyDown.current ? setDraft(target.value) : finish(target.value),
+    className: draft === undefined ? undefined : 'draft',
+    // An open menu takes the keys itself, and reports only the final choice.
+    onChange: ({ target, timeStamp }: ChangeEvent<HTMLSelectElement | HTMLInputElement>) =>
+      timeStamp - keyMillis.current < 200 ? setDraft(target.value) : finish(target.value),
     onKeyDown(event: KeyboardEvent) {
-      // These keys open a menu, which takes the later keys, and reports only the final choice.
-      isKeyDown.current = !event.altKey && ![' ', 'Enter', 'F4', 'Tab', 'Escape'].includes(event.key);
+      keyMillis.current = performance.now();
       if (draft === undefined || (event.key !== 'Enter' && event.key !== 'Escape')) return;
       finish(event.key === 'Enter' ? draft : saved);
       event.preventDefault();
       event.stopPropagation();
     },
-    onKeyUp: () => (isKeyDown.current = false),
-    onPointerDown: () => (isKeyDown.current = false),
     onBlur: () => finish(),
   };
 }

@@ -4,7 +4,15 @@ import { z } from 'zod';
 import { AtollError, type ConflictPage, type ConflictSide, type Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll, type InjectedClient } from '@atoll/nestjs';
-import { isDeleted, isOfTeam, restoresMax, type Boards, type Overwritten, type User } from '../model.js';
+import {
+  isDeleted,
+  isOfTeam,
+  restoresMax,
+  type Boards,
+  type Card,
+  type Overwritten,
+  type User,
+} from '../model.js';
 
 export const REGION_CLIENT = Symbol('region client');
 
@@ -19,6 +27,8 @@ const newCard = z.object({
 });
 /** An erasure stops restores only this long, because its request may be interrupted. */
 const erasingMillis = 15_000;
+const millisOfErasing = ({ toggles, erasingAt, erasingUntil }: Card) =>
+  erasingAt === toggles ? Math.max(0, (erasingUntil ?? 0) - Date.now()) : 0;
 const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
 // A value is invalid, or another request has created the card. So no attempt of this request adds one.
 const cannotBeCreated = (error: unknown) =>
@@ -64,11 +74,11 @@ export class CardsController {
 
   @Post(':id/restore')
   async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
+    // An erasure that was interrupted has ended after this wait.
+    await setTimeout(millisOfErasing(await this.read(id, user)) + 10);
     const card = await this.read(id, user);
     if (!isDeleted(card)) return;
-    // The browser retries after a 503.
-    if (card.erasingAt === card.toggles && Date.now() < (card.erasingUntil ?? 0))
-      throw new HttpException(`“${card.title}” is being erased.`, 503);
+    if (millisOfErasing(card) > 0) throw new HttpException(`“${card.title}” is being erased.`, 409);
     const toggles = (card.toggles ?? 0) + 1;
     if (toggles > 2 * restoresMax)
       throw new HttpException(

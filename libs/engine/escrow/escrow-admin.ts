@@ -326,7 +326,7 @@ function regionIsAlive(region: string): OperatingError {
 function regionIsNotRemoved(region: string, where: string): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `region ${region} is not known to be removed in ${where}, so its sales can still arrive. First run atoll region remove ${region} --apply until all other regions continue without it`,
+    `region ${region} is not known to be removed in ${where}, so its sales can still arrive. First, until all other regions continue without it, run atoll region remove ${region} --apply`,
   );
 }
 

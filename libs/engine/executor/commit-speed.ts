@@ -114,6 +114,6 @@ function slowCommits(millis: number): DeploymentProblem {
     severity: 'error',
     problem: `Postgres needs up to ${Math.round(millis)} ms for a small commit`,
     remedy:
-      'move the leaders to a healthy region with atoll handover --all --to REGION --apply, and check the disk of Postgres (runbook atoll-slow-commits)',
+      'move the leaders to a healthy region (atoll handover --all --to REGION --apply), and check the disk of Postgres (runbook atoll-slow-commits)',
   };
 }

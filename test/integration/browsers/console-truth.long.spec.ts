@@ -133,7 +133,7 @@ describe('a history', () => {
       // A terminal quotes every string.
       expect(out.replace(/"(\p{L}+)"/gu, '$1')).toContain(`  ${words}\n`);
     }
-    expect(shown).toContainEqual(expect.stringMatching(/^units escrow to take \d+ given to eu$/));
+    expect(shown).toContainEqual(expect.stringMatching(/^units escrow of \d+ given to eu$/));
     expect(shown.filter((words) => words.startsWith('units +'))).toEqual(['units +20']);
   });
 
@@ -211,7 +211,7 @@ it('deletes an entity only as the form has shown it', async () => {
   await dialog.getByLabel('Note').pressSequentially('sold out', typing);
   await write(us, 'deleted', set('title', 'Coffee'));
   await page.keyboard.press('Enter');
-  await dialog.getByText('Nothing was deleted').waitFor();
+  await dialog.getByText('This attempt deleted nothing').waitFor();
   await dialog.getByText('title Coffee').waitFor();
   await dialog.getByRole('button', { name: 'Delete' }).click();
   await page.getByText(/^Deleted by .* Note: sold out/).waitFor();
@@ -221,7 +221,7 @@ it('deletes an entity only as the form has shown it', async () => {
 it.each([
   ['27" screen', ''],
   [String.raw`C:\new`, ''],
-  ['Smith, John', ''],
+  ['"Dune", "Emma"', ''],
   [' a  b ', '····'],
   ['a\u00a0b\u200b\u202ec', 'U+00A0U+200BU+202E'],
   ['e\u0301', 'U+0301'],

@@ -114,7 +114,7 @@ it('has the current description of each own card offline, and says that its boar
   await expect.poll(() => readCard('Mine')).toMatchObject({ description: 'Old. New. Offline.' });
 });
 
-it('opens the same board after a reload, and restores a card whose erasure that has interrupted', async (context) => {
+it('opens the same board after a reload, and restores a card whose erasure the reload has interrupted', async (context) => {
   await createBoard('Shredder', ['Wanted']);
   await post(`${service()}/cards/acme:Wanted/delete`, 'ada');
   const ada = await open(context, 'Shredder', 'Deleted (1)');

@@ -56,7 +56,9 @@ export function EntityTable({ description: { name: type, fields }, entities }: E
 function Cell({ cell }: { readonly cell: FieldCell }) {
   if (cell.kind === 'empty') return missing;
   if ('text' in cell)
-    return <div>{cell.kind === 'json' ? <LongText text={cell.text} /> : <Text text={cell.text} />}</div>;
+    return (
+      <div>{cell.kind === 'json' ? <LongText text={cell.text} /> : <Text text={cell.text} isValue />}</div>
+    );
   return (
     <div>
       {cell.items.map(({ key, text }, index) => (
@@ -65,10 +67,10 @@ function Cell({ cell }: { readonly cell: FieldCell }) {
           <span class="item">
             {key !== undefined && (
               <small>
-                <Text text={key} />{' '}
+                <Text text={key} isValue />{' '}
               </small>
             )}
-            <Text text={text} />
+            <Text text={text} isValue={key === undefined} />
           </span>{' '}
         </>
       ))}
