@@ -13,7 +13,7 @@ it.each([
   'order',
   '27" screen',
   'C:\\new',
-  'a\u00a0b ',
+  'a\u00a0b',
 ])('shows %s without quotes', (text) => {
   expect(formatValue(text)).toBe(text);
 });

@@ -43,9 +43,12 @@ export const formatEntity = (type: string, id: string): string => `${type}/${id}
 /** The key of a map. Its value can follow after a space. */
 export const formatKey = (key: string): string => (/^$|^"|[ ,›]/.test(key) ? `"${key}"` : key);
 
-/** What reads as another type of JSON, as several values, or as a word that the screens use for no value. */
+/**
+ * What reads as another type of JSON, as several values, or as a word that the screens use for no value. In a
+ * sentence, a space at either end would seem to belong to the sentence.
+ */
 const ambiguousValue =
-  /^(?:-?\d+(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|deleted|–|\?|"[^]*"|)$|^[[{]|,|(?:^| )or(?: |$)/;
+  /^(?:-?\d+(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|deleted|–|\?|"[^]*"|)$|^[[{ ]| $|,|(?:^| )or(?: |$)/;
 
 /** One value, such as that of a register, or an element of a set. */
 export function formatValue(value: Json): string {

@@ -63,6 +63,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-3c/migrations.json': '62ee80b9fec396f3fe34b1da54162b8ff9fd7c9f87f56077d08d2a2da34f3f68',
   'protocol-3d/api.json.gz': 'f4ecb2f7e72840d8b95833dbee47f9af638a29222d383e508098677a6505c8b1',
   'protocol-3d/http-api.json.gz': 'cb21c8183a7a15e755964226c45f52aca157a9070824289492580536869cb38f',
+  'protocol-3e/api.json.gz': '11f1229bfb33047dde7830ee190ff327235000a2e0ffe8cefc0306d41407dbc0',
+  'protocol-3e/http-api.json.gz': '87d605f8a494d0912d2128a6c8fb08ad26e6ac2d8f56ee278d133604c095cab0',
 };
 
 const folder = join(repositoryRoot, 'test/compatibility/fixtures');

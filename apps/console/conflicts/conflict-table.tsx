@@ -228,7 +228,7 @@ interface Result {
 async function resultOf(sent: Promise<Restored>, sideText: string): Promise<Result> {
   try {
     const { warning } = await sent;
-    return { isRestored: true, text: `Restored: ${shorten(sideText)}. ${warning}` };
+    return { isRestored: true, text: `Restored: ${shorten(sideText)}. ${warning}`.trimEnd() };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     return { isRestored: false, text: formatWriteError(error) };

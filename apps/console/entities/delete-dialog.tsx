@@ -1,26 +1,36 @@
 import { useSignal } from '@preact/signals';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { RequestRejected } from '@atoll/client/admin';
-import { formatFields } from '../format-value.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { formatField } from '../format-value.js';
 import { LongText } from '../text.js';
 import type { EntityView } from './entity-view.js';
 import { useBasis, WriteDialog, type PlannedWrite } from './write-dialog.js';
 
+interface DeleteDialogProps {
+  readonly view: EntityView;
+  readonly description: EntityTypeDescription;
+}
+
 /** A button that opens a form, which deletes the entity as the form shows it. */
-export function DeleteDialog({ view }: { readonly view: EntityView }) {
+export function DeleteDialog({ view, description }: DeleteDialogProps) {
   const openings = useSignal(0);
   return (
     <>
       <button type="button" onClick={() => (openings.value += 1)}>
         Delete…
       </button>
-      {openings.value > 0 && <DeleteForm key={openings.value} view={view} />}
+      {openings.value > 0 && <DeleteForm key={openings.value} view={view} description={description} />}
     </>
   );
 }
 
-function DeleteForm({ view }: { readonly view: EntityView }) {
+function DeleteForm({ view, description }: DeleteDialogProps) {
   const basis = useBasis(view);
   const { value = null, version = '-' } = basis.entities.value.get(basis.region.value) ?? {};
+  const fields = Object.entries(value ?? {}).map(
+    ([name, one]) => `${name} ${formatField(definitionOf(description.fields[name]?.policy), one)}`,
+  );
   const plan = (): PlannedWrite => ({
     intention: 'delete',
     outdated:
@@ -35,8 +45,9 @@ function DeleteForm({ view }: { readonly view: EntityView }) {
   return (
     <WriteDialog view={view} basis={basis} action="Delete" plan={plan}>
       <div class="present">
-        Now <LongText text={value === null ? 'It does not exist here.' : formatFields(value)} />
+        Now <LongText text={value === null ? 'It does not exist here.' : fields.join('; ')} />
       </div>
+      <p class="note">This region sends the delete to all others. The history stays.</p>
     </WriteDialog>
   );
 }

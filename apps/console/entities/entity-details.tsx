@@ -87,7 +87,7 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
         </div>
         <div class="buttons">
           {canWrite && <ChangeDialog view={view} description={description} />}
-          {canWrite && !isAbsent && <DeleteDialog view={view} />}
+          {canWrite && !isAbsent && <DeleteDialog view={view} description={description} />}
           <button
             type="button"
             onClick={() => void navigator.clipboard.writeText(commandToShow({ type, id }))}

@@ -4,6 +4,7 @@ import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { isObject } from '@atoll/core/encoding/json.js';
+import { formatJson } from '../format-value.js';
 
 /** One operation of a merge policy, and the argument that a user enters for it. */
 export interface OperationForm {
@@ -60,7 +61,7 @@ export function startWith(form: OperationForm, present: Json): { form: Operation
   if (!isReplaced || present === null) return { form, text: '' };
   const isPlain = typeof present === 'string' && form.input !== 'json' && !/[\r\n]/.test(present);
   if (isPlain) return { form, text: present };
-  return { form: form.input === 'text' ? { ...form, input: 'json' } : form, text: JSON.stringify(present) };
+  return { form: form.input === 'text' ? { ...form, input: 'json' } : form, text: formatJson(present) };
 }
 
 /** @throws as `parseExactly` if `text` must be JSON */

@@ -83,7 +83,7 @@ export default function App() {
         {problem && (
           <Alert
             reason={problem.reason}
-            lost={problem.titles?.join('\n')}
+            lost={problem.titles?.map((title) => `card: ${title}`).join('\n')}
             dismiss={() => setProblem(undefined)}
           />
         )}

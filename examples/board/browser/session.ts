@@ -65,7 +65,7 @@ function explain({ code, message }: { code?: string; message: string }): string 
   if (code !== 'insufficient_escrow') return 'The service has rejected this. Reload the page, and try again.';
   return live.team(me.team).current().value?.cardsLeft.value === 0
     ? 'Your team has used its quota of cards. Delete a card first.'
-    : 'This region has used its share of the quota. The rest is available when the regions are connected.';
+    : 'This region has used its share of the quota. Any rest is available while the regions are connected.';
 }
 
 /**

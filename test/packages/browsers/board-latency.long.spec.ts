@@ -68,7 +68,7 @@ it('reports each title that it could not add, and drops no key of the next', asy
   await typeCards(ada, ['Alpha', 'Bravo', 'Charlie']);
   await expect
     .poll(() => ada.frame.getByRole('alert').locator('q').textContent())
-    .toBe('Alpha\nBravo\nCharlie');
+    .toBe('card: Alpha\ncard: Bravo\ncard: Charlie');
 });
 
 it('shows new and restored cards beside more than 100 deleted ones', async (context) => {
