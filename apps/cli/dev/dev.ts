@@ -8,7 +8,7 @@ import { CommittedSnapshot } from '../schema/committed-snapshot.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { DevSnapshot } from './dev-snapshot.js';
-import { loadSchema, requireSchema, type Schema } from './schema.js';
+import { findSchema, loadSchema, requireSchema, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
 import {
   checkStackFlags,
@@ -67,7 +67,8 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   const { output, onReady } = context;
   // Wrong arguments are reported before anything is started.
   const stackFlags = checkStackFlags(flags, context);
-  const path = requireSchema(flags.config ?? context.defaultSchema);
+  const config = flags.config ?? (findSchema(undefined) ? undefined : context.defaultSchema);
+  const path = requireSchema(config);
   const files = new SourceFiles();
   const forDebugger = flags.inspect !== undefined;
   let loading: Promise<Schema> | undefined;
@@ -77,7 +78,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   // With free ports, the command is known only after the start.
   const orCommand = flags.portBase === 0 ? '' : `, or run \`${stopCommand(flags.portBase)}\``;
   output.hint(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
-  const committed = new CommittedSnapshot(path, flags.config ?? context.defaultSchema);
+  const committed = new CommittedSnapshot(path, config);
   const { persist } = stackFlags;
   const terminal = process.stdin.isTTY ? process.stdin : undefined;
   const snapshotOfData = (regions: readonly RegionClient[]): DevSnapshot =>

@@ -54,7 +54,7 @@ export async function runDoctor(
     // A running stack uses the ports itself.
     ...(stack.result === 'ok' ? [] : [await checkPorts(regions, portBase)]),
     stack,
-    await checkSchema(findSchema(flags.config ?? defaultSchema)),
+    await checkSchema(findSchema(flags.config) ?? defaultSchema),
   ];
   const healthy = checks.every(({ result }) => result !== 'failed');
   output.answer({ healthy, checks }, () =>

@@ -5,7 +5,7 @@ import { AtollError, type RegionClient } from '@atoll/client/admin';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { connectRegion } from '../commands/endpoints.js';
-import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
+import { CommandFailed, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress, type Progress } from '../terminal/progress.js';
 import { ErrorGroups } from './error-groups.js';
@@ -135,7 +135,8 @@ export async function runImport(
     })
       .finally(() => errors.printCounts())
       .catch((error: unknown) => {
-        const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to retry the import';
+        // A wrong input fails again.
+        const advice = error instanceof CommandFailed ? '' : '. It is safe to retry the import';
         output.warn(`stopped after ${summary()}${advice}`);
         throw error;
       });

@@ -437,15 +437,15 @@ describe('atoll import', () => {
     expect(await valueOf('card', 'both')).toMatchObject({ votes: 5 });
   });
 
-  it('reads standard input, and writes before it has read everything', async () => {
-    async function* input(): AsyncGenerator<Buffer> {
-      yield Buffer.from(`${jsonLines(numbers(500).map((at) => ({ id: `in${at}`, votes: 1 })))}{"id":`);
-      await expect.poll(() => valueOf('card', 'in499')).not.toBeNull();
-      yield Buffer.from('"in500"}');
-    }
-    vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from(input()) as typeof process.stdin);
+  it('reads standard input, and writes nothing before it has checked everything', async () => {
+    const lines = Buffer.from(jsonLines(numbers(2_000).map((at) => ({ id: `in${at}`, votes: 1 }))));
+    const pipe = (...chunks: Buffer[]) =>
+      vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from(chunks) as typeof process.stdin);
+    pipe(lines, Buffer.from('{"id":"\xe4"}', 'latin1'));
+    expect((await atoll(['import', 'card'])).err).toContain('line 2001: the text is not UTF-8');
+    pipe(lines, Buffer.from('{"id":'), Buffer.from('"in2000"}'));
     const { out } = await atoll(['--output', 'json', 'import', 'card']);
-    expect(JSON.parse(out)).toEqual({ created: 501, changed: 0, unchanged: 0, rejected: 0 });
+    expect(JSON.parse(out)).toEqual({ created: 2001, changed: 0, unchanged: 0, rejected: 0 });
   });
 
   it('stops at a line that has no end', async () => {

@@ -74,9 +74,13 @@ export class CardsController {
 
   @Post(':id/restore')
   async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
-    // An erasure that was interrupted has ended after this wait.
-    await setTimeout(millisOfErasing(await this.read(id, user)) + 10);
-    const card = await this.read(id, user);
+    let card = await this.read(id, user);
+    // By then, an erasure has finished, or was interrupted, or has begun again.
+    const until = Date.now() + millisOfErasing(card);
+    while (millisOfErasing(card) > 0 && Date.now() <= until) {
+      await setTimeout(500);
+      card = await this.read(id, user);
+    }
     if (!isDeleted(card)) return;
     if (millisOfErasing(card) > 0) throw new HttpException(`“${card.title}” is being erased.`, 409);
     const toggles = (card.toggles ?? 0) + 1;

@@ -23,8 +23,8 @@ export interface CheckOptions extends InputFormat {
 }
 
 /**
- * The lines of a file, or of standard input. The input is read twice, so a broken row is found before the
- * first line is returned. Such a row can begin like a complete one:
+ * The lines of a file, or of standard input. The input is read twice, so a wrong encoding or a broken row
+ * is found before the first line is returned. Such a row can begin like a complete one:
  *
  * ```
  * nail,a,"size 5"
@@ -32,16 +32,13 @@ export interface CheckOptions extends InputFormat {
  * USA"
  * ```
  *
- * JSON from a pipe is read only once, because an object does not end by accident, unless `onChecked` or a
- * name in `--ignore` needs all lines.
- *
  * @throws as `readCsvLines` and `readJsonLines`
  */
 export async function* checkedLines(
   file: FileHandle | undefined,
   options: CheckOptions,
 ): AsyncGenerator<InputLine> {
-  const { isCsv, names, onChecked, onPosition } = options;
+  const { isCsv, onChecked, onPosition } = options;
   const readLines = isCsv ? readCsvLines : readJsonLines;
   const findings = {};
   const fromStart = (whole: FileHandle): AsyncIterable<Buffer> =>
@@ -64,7 +61,6 @@ export async function* checkedLines(
   }
   if (file && (await file.stat()).isFile()) return yield* readTwice(fromStart(file), file);
   const pipe: AsyncIterable<Buffer> = file?.createReadStream({ autoClose: false }) ?? process.stdin;
-  if (!isCsv && !onChecked && names.unseen === undefined) return yield* readLines(pipe, options);
   const path = join(tmpdir(), `atoll-import-${randomUUID()}`);
   const copy = await open(path, 'wx+', 0o600).catch((error: Error) => {
     throw usage(`cannot copy the input: ${error.message}; name a file, or set TMPDIR`);

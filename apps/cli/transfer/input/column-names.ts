@@ -55,7 +55,7 @@ export class ColumnNames {
    * A name in `--ignore` that is no field, and that the input has not shown so far. It may be mistyped, and
    * the import would then write the field that was meant.
    */
-  get unseen(): string | undefined {
+  private get unseen(): string | undefined {
     return this.ignored.find((name) => !this.seen.has(name) && !Object.hasOwn(this.type.fields, name));
   }
 

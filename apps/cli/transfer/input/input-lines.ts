@@ -112,7 +112,7 @@ export function requireUtf8({ number, bytes }: RawLine): void {
   if (!isUtf8(bytes))
     throw new CommandFailed(
       exitCodes.failedCheck,
-      `line ${number}: the text is not UTF-8\nSave the file as "CSV UTF-8", or convert it from its encoding, as in: iconv -f GBK -t UTF-8`,
+      `line ${number}: the text is not UTF-8\nIn a spreadsheet, save the file as "CSV UTF-8". Or convert it from its encoding, such as GBK or WINDOWS-1252: iconv -f ENCODING -t UTF-8`,
     );
 }
 
