@@ -377,7 +377,7 @@ describe('atoll import', () => {
   });
 
   it('creates no entity with --existing, also if another region deletes it during the import', async () => {
-    const { servers, eu } = deployment;
+    const { servers, us: region, eu } = deployment;
     const lines = numbers(501).map((at) => ({ id: `renamed${at}`, title: 'New' }));
     await importInto('card', [{ id: 'renamed0' }, { id: 'renamed500' }]);
     async function* input(): AsyncGenerator<Buffer> {
@@ -394,11 +394,21 @@ describe('atoll import', () => {
       });
       yield Buffer.from(jsonLines(lines.slice(500)));
     }
-    vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from(input()) as typeof process.stdin);
-    const result = await atoll(['import', 'card', '--update', '--existing']);
+    // The command would read all lines before it writes the first.
+    const type = (await region.types()).find(({ name }) => name === 'card')!;
+    const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
+    await importEntities(readJsonLines(input(), { type, names: new ColumnNames(type), spellings: {} }), {
+      region,
+      writer: new ValueWriter({ region, type, isAlone: false, maxWaitMillis: apiServerStartMillisMax }),
+      updates: true,
+      creates: false,
+      counts,
+      onHeader: () => Promise.resolve(),
+      onRejected: () => Promise.resolve(),
+    });
     await converge();
     expect(await valueOf('card', 'renamed500')).toBeNull();
-    expect(result).toMatchObject({ code: 0, out: summary(0, 1, 500, 0) });
+    expect(counts).toEqual({ created: 0, changed: 1, unchanged: 500, rejected: 0 });
   });
 
   it.each(['us', 'eu'] as const)('writes a strong type in %s, also with several changes', async (name) => {
