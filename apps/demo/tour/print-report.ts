@@ -67,5 +67,5 @@ function printLag({ lag, inMemory }: TourReport, output: Output): void {
   if (lag.cpu !== null && lag.cpu.busyPercent * lag.cpu.cores >= saturatedPercent * lag.cpu.usableCores)
     output.say('   On such a busy machine, the lag includes the time that the regions wait for a core.');
   if (inMemory) output.say('   These regions are in memory. Postgres and Kafka would add to the lag.');
-  output.say('   The tour does not measure throughput: see docs/internals/benchmarks/README.md.');
+  output.say('   The tour does not measure throughput: see docs/benchmarks/README.md.');
 }
