@@ -62,6 +62,20 @@ type OrNull<Options> = Options extends { readonly default: NonNullable<unknown> 
  * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
  * hybrid timestamp wins, and a conflict keeps the other. Without a value schema, it accepts any JSON.
  *
+ * Clients send back values that they have read, and another release may have stored those values. So the
+ * value schema of any policy applies its own logic only to new input:
+ * - A transform, such as `trim()`, skips the parts of a value that are already stored in this region. It can
+ *   replace at most 256 parts of one value, or the write fails. Changes of case, spacing or punctuation, and
+ *   rounding, usually do not count toward that limit. They do if they are all within one `z.union` or
+ *   `catch`, so prefer `z.discriminatedUnion` or `default` around a long array.
+ * - A refinement of zod, valibot or arktype, such as "the date is in the future", skips a value that the
+ *   field already holds in this region. If any part of the value differs, all refinements apply.
+ * - A fallback, such as `catch('free')`, only fills in a missing property. If the value schema would ignore a
+ *   sent value and store another, the write fails with `invalid_value`.
+ * - An undo, a restore and a write with `restoring` store values unchanged. They check types and built-in
+ *   constraints, but skip your own refinements in zod, valibot and arktype. Any token with write permission
+ *   can set `restoring`, so do not use a refinement for access control. The browser client cannot set it.
+ *
  * @param options `LastWriterWinsOptions`: `default`, `required` and `references`
  *
  * @example

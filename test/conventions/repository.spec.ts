@@ -1,6 +1,6 @@
 // @needs git
 import { existsSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { brokenLinks } from './broken-links.js';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
@@ -99,9 +99,11 @@ describe('a document', () => {
   });
 
   it('is in the index of the documentation, unless its folder has an index', () => {
-    const index = readText('docs/README.md');
+    const isIn = (folder: string, path: string): boolean =>
+      files.includes(`${folder}/README.md`) &&
+      readText(`${folder}/README.md`).includes(`(${path.slice(folder.length + 1)})`);
     const listed = documents.filter((path) => /^docs\/([\w-]+\/)?(?!README)[\w-]+\.md$/.test(path));
-    expect(listed.filter((path) => !index.includes(`(${path.slice('docs/'.length)})`))).toEqual([]);
+    expect(listed.filter((path) => !isIn('docs', path) && !isIn(dirname(path), path))).toEqual([]);
   });
 });
 

@@ -24,7 +24,7 @@ const schema: Reference = {
     {
       title: 'Merge policies',
       introduction:
-        'Each function declares a field. [Writing](../guides/writing.md) shows how to change each kind of field.',
+        'Each function declares a field. [Reading and writing](../guides/writing.md) shows how to change each kind of field.',
       names: {
         'libs/schema/policies.ts': policies,
       },
@@ -78,7 +78,14 @@ const client: Reference = {
         'libs/client/request/request-ids.ts': ['RetryableRequest'],
         'libs/client/face/session.ts': ['SessionApi'],
         'libs/client/request/mutation-id.ts': ['newMutationId'],
+      },
+    },
+    {
+      title: 'Calling another service',
+      introduction: 'Import `callGrpc` from `@atoll/nestjs`.',
+      names: {
         'libs/client/face/call-service.ts': ['callHttp', 'HttpCallOptions'],
+        'libs/nestjs/call-grpc.ts': ['callGrpc', 'GrpcCallOptions'],
       },
     },
     {
@@ -150,6 +157,17 @@ const client: Reference = {
       },
     },
     {
+      title: 'For operators',
+      introduction:
+        'Import these from `@atoll/client/admin`. Most take the client of one region, and the request of their [route](api.md). Your editor shows the functions for the other commands of the CLI.',
+      names: {
+        'libs/client/region/region-client.ts': ['createRegionClient', 'RegionClientOptions'],
+        'libs/client/failover/convergence.ts': ['awaitConvergence', 'QuarantinedEvents'],
+        'libs/client/admin/operations.ts': ['eraseEntity', 'readErasures'],
+        'libs/client/admin/verify.ts': ['verify', 'VerificationResult', 'repair'],
+      },
+    },
+    {
       title: 'In a browser',
       introduction:
         'Import these from `@atoll/client/live`, and `liveText` from `@atoll/client/live-text`. The result of `connectLive` is a `LiveApi` with a `LiveType` for each entity type.',
@@ -178,6 +196,7 @@ const client: Reference = {
     ...namesOn(schema),
     ...schema.leftOut,
     ...wordsOf('AnyChange Edit EntityRef Metadata NoFieldWithReferences OneKey'),
+    ...wordsOf('ExpectedDeployment Observable RegionCalls RegionClient RequestOf ResponseOf TokenSource'),
   ],
 };
 
