@@ -10,7 +10,7 @@ import { ChangeDialog } from './change-dialog.js';
 import { DeleteDialog } from './delete-dialog.js';
 import { EntityView } from './entity-view.js';
 import { findDeletion, type Deletion } from './find-deletion.js';
-import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
+import { drawGraph, missesOthers, type GraphRow, type HistoryRow } from './merge-histories.js';
 import { commandToShow, commandToUndo } from './shell-commands.js';
 import { ConflictTable } from '../conflicts/conflict-table.js';
 import { keyOf } from '../conflicts/describe-conflict.js';
@@ -144,9 +144,12 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
     );
     if (missing.length === 0) return [];
     const from = formatList(new Set(missing.map(({ entry }) => entry.origin)));
-    const isOldestOfOrigin = (row: HistoryRow): boolean =>
-      rows.value.findLast(({ entry }) => entry.origin === row.entry.origin) === row;
-    const atLeast = view.hasOlder.value && missing.some(isOldestOfOrigin) ? 'at least ' : '';
+    const versions = [
+      ...missing.map(({ entry }) => entry.context),
+      ...Array.from(answers.value.values(), ({ entity }) => entity.seen),
+    ];
+    const seen = answers.value.get(region)?.entity.seen ?? {};
+    const atLeast = view.hasOlder.value && missesOthers(seen, versions, missing) ? 'at least ' : '';
     return [
       `${region} is missing ${atLeast}${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`,
     ];

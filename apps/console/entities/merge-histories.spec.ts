@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { HistoryEntry, Seen } from '@atoll/api/types.js';
-import { drawGraph, findParents, mergeHistories } from './merge-histories.js';
+import { drawGraph, findParents, mergeHistories, missesOthers } from './merge-histories.js';
 
 function event(dot: string, wallMillis: number, context: Seen): HistoryEntry {
   return {
@@ -68,6 +68,15 @@ describe('the history of an entity', () => {
       ]),
     );
     expect(rows.map(({ knownIn }) => knownIn.has('eu'))).toEqual([true, false, true, false]);
+  });
+
+  it('knows whether a region is missing more than the loaded events', () => {
+    const rows = mergeHistories(new Map([['us', { entries: [left], seen: {}, hasMore: true }]]));
+    const versions = [left.context, { 'us~1': 2 }];
+    expect([first.context, left.context].map((seen) => missesOthers(seen, versions, rows))).toEqual([
+      true,
+      false,
+    ]);
   });
 
   it('forks where regions did not see each other, and joins where one had seen all', () => {

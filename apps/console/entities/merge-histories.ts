@@ -76,6 +76,14 @@ export function hasSeen(context: Seen, dot: string): boolean {
   return (context[actor] ?? 0) >= Number(seq);
 }
 
+/** Whether the versions refer to an event that is neither in `seen` nor one of the rows. */
+export function missesOthers(seen: Seen, versions: readonly Seen[], rows: readonly HistoryRow[]): boolean {
+  const listed = new Set(rows.map(({ entry }) => entry.dot.replace(/:\d+:/, ':')));
+  return versions
+    .flatMap((version) => Object.entries(version))
+    .some(([actor, seq]) => seq > (seen[actor] ?? 0) && !listed.has(`${actor}:${seq}`));
+}
+
 /**
  * Finds the events that each event followed directly. An event that one of them had already seen is left out.
  *
