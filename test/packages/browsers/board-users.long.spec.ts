@@ -476,6 +476,8 @@ describe('without a network', () => {
     const cached = () =>
       page.evaluate<string[][]>(`caches.keys().then((names) => Promise.all(names.map(async (name) =>
         (await (await caches.open(name)).keys()).map(({ url }) => url.slice(origin.length)))))`);
+    const names = () => page.evaluate<string[]>('caches.keys()');
+    const [firstName] = await names();
     const [first = []] = await cached();
     expect(first.filter((path) => !path.startsWith('/assets/'))).toEqual(['/']);
 
@@ -492,9 +494,9 @@ describe('without a network', () => {
     });
     await page.reload();
     await screen.button('Leave').waitFor();
-    await expect
-      .poll(async () => (await cached()).map((paths) => paths.join() === first.join()))
-      .toEqual([false]);
+    // Opening a cache that the worker has just deleted would create it again.
+    await expect.poll(async () => (await names()).map((name) => name === firstName)).toEqual([false]);
+    expect((await cached()).map((paths) => paths.join() === first.join())).toEqual([false]);
 
     door.stall();
     await page.reload();
