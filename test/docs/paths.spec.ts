@@ -1,6 +1,7 @@
-import { posix } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, posix } from 'node:path';
 import { expect, it } from 'vitest';
-import { readText, trackedFiles } from '../conventions/repository.js';
+import { readText, repositoryRoot } from '../conventions/repository.js';
 
 const linksIn = (text: string, folder: string): readonly string[] =>
   (text.match(/(?<=\]\()[^)#]+/g) ?? []).map((link) => posix.join(folder, link));
@@ -35,7 +36,6 @@ const namedByReleases = `
   .split(/\s+/);
 
 it('keeps the pages and the heading that releases name', () => {
-  const files = trackedFiles();
-  expect(namedByReleases.filter((page) => !files.includes(`docs/${page}.md`))).toEqual([]);
+  expect(namedByReleases.filter((page) => !existsSync(join(repositoryRoot, `docs/${page}.md`)))).toEqual([]);
   expect(readText('docs/guides/writing.md')).toContain('\n## Handlers that are safe to repeat\n');
 });
