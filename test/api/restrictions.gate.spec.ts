@@ -335,7 +335,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
       (query) => ({ path: one, query: { at: future, ...query } }),
     ],
     GetEntities: [
-      { select: fields, ...none('texts') },
+      { select: fields, ...none('texts'), ...all('erased') },
       (body) => ({ path: type, body: { ids: ['ada'], ...body } }),
     ],
     GetHistory: [page, (query) => ({ path: one, query })],
@@ -425,7 +425,7 @@ describe('an empty option of the API', { timeout: 60_000 }, () => {
     await expectResults(table, (options) => bodyOf(sendOverHttp(base, name, requestOf(options))), tried);
     // A flag or a message of gRPC cannot be empty.
     const texts = Object.entries(table).filter(
-      ([option]) => !['removed', 'deleted', 'restoring', 'run'].includes(option),
+      ([option]) => !['removed', 'deleted', 'erased', 'restoring', 'run'].includes(option),
     );
     await expectResults(
       Object.fromEntries(texts),
