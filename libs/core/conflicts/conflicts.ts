@@ -89,6 +89,11 @@ function conflictsAt(type: TypeOptions, state: EntityState, { fieldKey, path }: 
   return found.map((conflict) => ({ fieldKey, ...conflict, ...commandsAmong(conflict, state) }));
 }
 
+/**
+ * A head also stands for the earlier writes of its region, and attempts can follow different ones. So a
+ * retried write can be a side although nothing was lost, or be `kept` although earlier writes of its region
+ * were lost.
+ */
 function conflictsWithDeletes({ onDelete }: TypeOptions, state: EntityState): readonly Conflict[] {
   const heads = headsInConflict(state.heads);
   if (heads.length === 0) return [];
@@ -99,7 +104,10 @@ function conflictsWithDeletes({ onDelete }: TypeOptions, state: EntityState): re
   // The deletes had seen other attempts of all that these heads wrote. Only a bounded counter can have lost a
   // change.
   if (onDelete === 'update-wins' && !hasBoundedCounter) return [];
-  // A restore of a lost side writes it again, so a command is lost only if none of its attempts counts.
+  // A restore of a lost side writes it again, so a command is lost only if none of its attempts counts. Each
+  // attempt is checked by itself. Suppose that us and eu each delete a delete-wins entity, and then execute
+  // the same write. Each attempt has missed one delete, so the write is lost, with a conflict. A retried Yjs
+  // update has the same problem.
   const counts = ({ missedDelete }: Head): boolean => exists && missedDelete === 'attempt';
   const sides = {
     kept: [...deletes, ...dotsOf(heads.filter(counts))],

@@ -19,6 +19,8 @@ import { everyField } from './conflicts.js';
  *
  *     us:  delete 1, attempt 2
  *     eu:  attempt 1, receives delete 1, delete 2
+ *
+ * No conflict reports this loss. Only the history marks the write (`conflict-lists.gate.spec.ts`).
  */
 
 type Stamp = Pick<Event, 'dot' | 'context'>;

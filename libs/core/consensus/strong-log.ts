@@ -66,7 +66,12 @@ export function reaches(position: Position, goal: Position): boolean {
   return comparePositions(position, goal) >= 0;
 }
 
-/** The stored term starts of a shard, by epoch. */
+/**
+ * The stored term starts of a shard, by epoch.
+ *
+ * A shard keeps the term start of every leader election, in Postgres and in memory. Nothing deletes them, so
+ * very many elections slow its consensus.
+ */
 export type TermStarts = ReadonlyMap<string, TermStart>;
 
 export const noTermStarts: TermStarts = new Map();

@@ -97,7 +97,15 @@ export function hasShownWrite(writes: readonly Write[]): boolean {
   return shownWrites(writes).length > 0;
 }
 
-/** Leaves out a write if another attempt of its command was replaced or removed. */
+/**
+ * Leaves out a write if another attempt of its command was replaced or removed.
+ *
+ * An attempt has replaced the earlier writes of its region, so a removal can remove too much. us adds tea
+ * twice. eu retries the second add, and removes the tea. The tea is gone, although eu never saw the first
+ * add.
+ *
+ * A hidden attempt stays in the row until its field is written again.
+ */
 export function withoutHidden<One extends Write>(writes: readonly One[]): readonly One[] {
   if (!hasRetriedWrite(writes)) return writes;
   const isStored = lookupOf(writes);
@@ -122,6 +130,13 @@ export function withoutHidden<One extends Write>(writes: readonly One[]): readon
  * A write belongs to the result if other writes of the result have replaced all its gone attempts, and it has
  * replaced one of theirs. Leaving out one write can disqualify another, so the filter repeats until it leaves
  * out nothing.
+ *
+ * Opposite orders can give a result that no single order gives:
+ * - For an add and a delete, `onDelete` decides instead of time, without a conflict.
+ * - Two writes of a whole text can delete each other's characters.
+ * - Two writes that set a grow-only counter to 5 can give 10.
+ * - A third retried write that lies between the two is concurrent with both, so it can return even after a
+ *   delete.
  *
  * @param stale the stored writes of which another attempt is gone
  */
@@ -163,6 +178,9 @@ export function hasWrite(writes: readonly Write[], dot: Dot): boolean {
 /**
  * Groups attempts by map key or set element. Keeps a key only if the added attempt and a second attempt have
  * changed it.
+ *
+ * Attempts can make different changes, for example if each writes a whole set. A key that only one attempt
+ * has changed gets no link, so it stays when the other attempt is removed.
  */
 export function attemptsByKey<Change>(
   attempts: readonly Attempt<Change>[],

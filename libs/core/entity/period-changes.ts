@@ -23,6 +23,9 @@ import type { EntityState } from './entity-state.js';
  * - An undo since 10:02 would restore the value of 10:01. So an undo that went further back counts as later.
  * - An undo since 10:04 finds only the first undo, and would revert it. So only a period with an end can do
  *   that. A part of the first period ends before the first undo ran.
+ *
+ * An undo that had nothing to write leaves no event, so these exceptions do not see it. A later undo of a
+ * part of its period then restores a value from the middle of the mistake.
  */
 
 const undoNotePrefix = 'atoll undo of ';

@@ -43,6 +43,9 @@ export function decodeBaseSnapshot(json: Json): BaseSnapshot {
  * - the values of multi-value fields, which a write that has not read them turns into sides,
  * - the last erasures, with which the history begins. No other erased event stays.
  *
+ * If several edits in a row lose against a delete, only the last is a side. So only that edit can be restored
+ * after `historyDays`.
+ *
  * @param met the dots that the events above the base snapshot name in `met`
  */
 export function keptEvents(

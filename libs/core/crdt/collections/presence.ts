@@ -67,7 +67,12 @@ export interface PresencePolicy<Presence> {
 /** The adds that no removal had seen and no later add replaced. */
 export type AddWins = readonly Write[];
 
-/** An element is present while there is an add that no removal had seen. */
+/**
+ * An element is present while there is an add that no removal had seen.
+ *
+ * A removal that loses against an add records no conflict. This holds for add-wins sets, the keys of maps and
+ * enable-wins flags.
+ */
 export const addWins: PresencePolicy<AddWins> = {
   initial: [],
   removes: 'seen',
@@ -164,7 +169,13 @@ export const removeWins: PresencePolicy<RemoveWins> = {
   },
 };
 
-/** The adds that had seen every removal. */
+/**
+ * The adds that had seen every removal.
+ *
+ * Each attempt of a retried add is checked by itself. If us and eu each remove the element and then execute
+ * the same add, each attempt has missed one removal. The add is then lost, with a conflict. It also loses if
+ * its other attempt was replaced by an add that missed the removal.
+ */
 function winningAdds({ adds, removalCount }: RemoveWins): readonly CountingAdd[] {
   return withoutHidden(adds).filter((add) => add.removalCount >= removalCount);
 }

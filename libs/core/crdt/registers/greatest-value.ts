@@ -18,7 +18,12 @@ export interface RankedWrite<Value> extends Write {
 /** Positive if the first value is the greater one. */
 export type Ranking<Value> = (a: Value, b: Value) => number;
 
-/** A write below so many greater values is spare. Otherwise each falling value would lengthen the state. */
+/**
+ * A write below so many greater values is spare. Otherwise each falling value would lengthen the state.
+ *
+ * Of the writes below all these values, the state keeps only the latest. If a concurrent delete removes the
+ * greater values, that write shows instead of the best remaining one.
+ */
 const greaterValuesMax = 8;
 
 export function greatestValue<Value>(

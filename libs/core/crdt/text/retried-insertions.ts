@@ -202,6 +202,9 @@ export function removeInsertions(
  * Extends the deletions of an event to all attempts. Of the attempts in its context, only the one counts that
  * its client or its region had shown: Yjs clients also send back the deletions that hid the others. An
  * attempt outside the context, which only a faulty region refers to, counts as it does if it arrives later.
+ *
+ * An equal save of another command can hide the first attempt too (`text-saves.ts`). If an editor sends that
+ * deletion back, it counts as an edit, and a later attempt loses the same words.
  */
 export function followDeletions(
   before: readonly RetriedInsertion[],

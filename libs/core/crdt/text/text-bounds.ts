@@ -15,7 +15,10 @@ export const itemsMax = 32_000;
  * Most yjs client ids in a text. Each operation copies a list of all clients, and each state vector has them.
  */
 export const clientsMax = 5_000;
-/** Most pairs of insertions that compete for a place. 1,000 insertions at one place make about so many. */
+/**
+ * Most pairs of insertions that compete for a place. 1,000 insertions at one place make about so many. A
+ * change beyond this limit fails with `too_large`.
+ */
 export const competingPairsMax = 500_000;
 /** Items and deleted ranges in the update of a client: enough for a whole document. */
 export const updateEntriesMax = 2 * itemsMax;
@@ -53,7 +56,13 @@ export const numbersPerSave = 40;
 /** A save lists this many of the last saves. The retry of an older one can cause a needless conflict. */
 export const followedSavesMax = 8;
 
-/** A creation with ids from its content adds a client, and competes with earlier ones for the start. */
+/**
+ * A creation with ids from its content adds a client, and competes with earlier ones for the start.
+ *
+ * A text reaches this limit through Yjs clients, or if its entity is deleted and created again about this
+ * often. A creation then gets the ids of its region, so concurrent creations double the text, without a
+ * conflict.
+ */
 export const clientsMaxAtCreation = 100;
 
 /** The cost of each kind of work, in steps. A step is the visit of one item. */

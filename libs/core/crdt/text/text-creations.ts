@@ -10,6 +10,10 @@ import { decodeDot, encodeDot, storedArray, storedNumber } from '../state-codec.
  * The idea: a created text gets its ids from its characters (`decideCreation` in `text.ts`). Equal creations
  * then make the same items, and yjs keeps them once. Unequal ones all stay, one after the other. This file
  * reports them as a conflict, until a write has seen them.
+ *
+ * Equal creations share their characters. So under update-wins, a delete that has seen one of them empties
+ * the text, even if a concurrent one keeps the entity. So does the removal of its map key, without a
+ * conflict.
  */
 
 export interface TextCreation {

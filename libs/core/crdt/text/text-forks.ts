@@ -11,6 +11,8 @@
  *
  * With other origins, items can be misplaced. The text is then forked: its order is computed from all its
  * items, before it is read.
+ *
+ * Different characters are lost in the text, but the history has both updates.
  */
 import {
   compareIDs,

@@ -126,6 +126,9 @@ function withoutRemovedAttempts(state: TextState): TextState {
 /**
  * A yjs update that deletes all items, as base64. It also drops the stable saves, because a short word can be
  * guessed from its hash. Only events after the switch to protocol version 3 leave saves.
+ *
+ * A save keeps the hashes of its new words until an edit or a removal follows its stability. So a text that
+ * is deleted before all regions have its last save keeps them, until a further delete, an erasure or a purge.
  */
 export function carriedByTextRemoval({ ids, saves }: TextState, cluster?: ClusterView): Json | undefined {
   const bytes = deletionOf(ids);
