@@ -78,5 +78,7 @@ export function heapOptions(
   if (settings.memoryMebibytes === undefined || bounds.heapLimitBytes <= heapMebibytes * mebibyte) return [];
   // The young generation has three semi-spaces, with at most a tenth of the heap together.
   const semiSpaceMebibytes = Math.min(semiSpaceMebibytesMax, 2 ** Math.floor(Math.log2(heapMebibytes / 32)));
+  // The command line wins over `NODE_OPTIONS`. So this overrides a `--max-semi-space-size` there, as the
+  // entry point of the image does.
   return [`--max-old-space-size=${heapMebibytes}`, `--max-semi-space-size=${semiSpaceMebibytes}`];
 }

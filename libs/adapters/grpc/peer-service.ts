@@ -181,7 +181,9 @@ function stream<Message>(
     let index = 0;
     call.on('data', (signed: Buffer) => {
       if (hasEnded) return;
-      // The end of `Forward` would fail the commands in progress. Its age has a limit instead.
+      // The end of `Forward` would fail the commands in progress. Its age has a limit instead. So after the
+      // secret between the processes of a region is removed, a stream that was opened with it can stay open
+      // for `forwardStreamAgeMillisMax` (20 minutes).
       if (method !== 'Forward' && !isValid())
         return end({ code: status.UNAUTHENTICATED, details: 'the key that opened the stream was removed' });
       const read = readMessage<Message>(method, key.verify(index++, signed));

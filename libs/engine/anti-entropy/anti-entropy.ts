@@ -84,7 +84,8 @@ const cursorRequestMillisMax = 2_000;
 
 /**
  * Concurrent fetches. Each one holds a whole response in memory (INV-15). Fetches from silent regions count
- * separately, because they usually hang until their timeout.
+ * separately, because they usually hang until their timeout. All regions that send heartbeats share one
+ * limit. So if the fetches from one of them hang, fetches from the others wait too.
  */
 const fetchesMax = 4;
 

@@ -178,6 +178,7 @@ function mayBeOrphaned(state: ShardState, row: UnappliedRow): boolean {
   const cause = causeOf(row);
   // The event waits for its type to move between eventual and strong. A fork can discard that move together
   // with the event's predecessors. The row does not name them, so any ended stream is a reason to check.
+  // After a discarded move, later writes of the type wait until an operator repeats the move.
   if (cause?.kind === 'type_moving') return state.actors.lastSeqs.size > 0;
   return cause?.kind === 'predecessor' && isLostOrFullyStored(state, cause.dot);
 }

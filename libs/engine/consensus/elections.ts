@@ -401,6 +401,8 @@ export class Elections {
       : { kind: 'rejected', promised: state.strong.consensus.promised };
     progress.notify();
     const granted = result.kind === 'granted';
+    // The request does not identify the database of the candidate. So a replaced database can get this vote,
+    // which delays the election.
     if (granted) this.restartTimer(leaders.trackedOf(state.shard));
     const position = granted ? result.position : this.positionOf(state);
     const promised = granted ? epoch : result.promised;

@@ -12,6 +12,9 @@
  * So us was alive after it should have responded. The request then fails at once, and the client uses another
  * region. An older report would prove nothing, because us may have died since. A probe changes no state, and
  * safety does not depend on it (PROTOCOL §8).
+ *
+ * Only the leader reports decisions. So while the link is cut, eu does not apply the new strong events of the
+ * leader's shards, and its feeds and queries do not show them.
  */
 import { OperatingError } from '@atoll/core/errors.js';
 import type { OwnedShards } from '../executor/owned-shards.js';

@@ -37,6 +37,9 @@ const firstHeartbeatTimeouts = 10;
  * minority side would time out with an unknown outcome. So this class holds requests back while heartbeats
  * show no majority. They then fail with `no_majority`, early if the caller asks for that (`failsFast`).
  * Safety does not depend on this (PROTOCOL §8).
+ *
+ * The check comes before a request begins. A request that is in progress when its region loses the majority
+ * waits for its whole `Atoll-Max-Wait`.
  */
 export class MajorityContact {
   constructor(

@@ -170,6 +170,8 @@ export class StrongReadRpc {
     return {
       value: value && valueByName(type, value, { actor: log.identity.actor, isStable: () => true }),
       seen,
+      // The leader sends at most `placesPerReadMax` conflicts, and this removes those of undeclared fields.
+      // So a strong read can show fewer than that limit. The list of conflicts has all.
       conflicts: named(type, conflicts as readonly Place[]),
     };
   }

@@ -190,6 +190,8 @@ export class TypeMover {
     const mode = modeOf(state.strong.moves, type);
     if (!mode.closed.has(actor))
       await workQueue.task(state.shard, (batch) => batch.moves.stopEventualWrites(type), nothingToLoad);
+    // `allRegions` has every configured region. So the move also waits for a removed one, until an operator
+    // aborts it.
     if (!state.strong.isServing(actor) || !isClosedByAll(mode, allRegions, regionOf)) return;
     const history = await this.replicatedHistory(state, mode);
     if (history) await this.finishMoveToStrong(state, type, mode.phase, history);

@@ -18,6 +18,8 @@
  *
  * The check of a hash covers one row. Only a verification finds an event that was altered together with its
  * hash.
+ *
+ * `faults.gate.spec.ts` and `verification.gate.spec.ts` test the detection and the repair of damage.
  */
 import { dotKey, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import {

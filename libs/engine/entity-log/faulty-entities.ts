@@ -6,7 +6,10 @@ import { errorOf, type LogFault } from './read-failures.js';
 
 /** The most entities that the status of a process names (INV-15). A verification lists the others. */
 export const faultyEntitiesMax = 20;
-/** Bounds the memory for faults (INV-15). */
+/**
+ * Bounds the memory for faults (INV-15). A fault beyond this limit is not checked again, so the pending
+ * events of its entity wait for a repair or a restart.
+ */
 export const rememberedFaultsMax = 10_000;
 /** The entities that one round checks again. Each check reads the database, so they take turns. */
 const checkedAtOnce = 20;

@@ -52,6 +52,9 @@ export async function findChangedIds(
 }
 
 /**
+ * The undo reads every entity of its type if the period has more than `periodEventsMax` (100,000) events of
+ * all types, or can include events that were compacted or erased.
+ *
  * @returns `undefined` if the period has too many events, compaction may hide one of them, or the search was
  *   stopped
  */
@@ -83,6 +86,8 @@ async function partsOfPeriod(
       if (from > last + 1) {
         if (lastCompacted >= next || compactedInPeriod.some(({ dot }) => dot.actor === actor))
           return undefined;
+        // An event that was deleted from the table leaves no row. If it was the first of the period and
+        // directly before erased events, the undo does not notice it.
         const [row] = await log.events.eventRows({ shard, actor, from: last + 1, limit: 1, bytesMax: 1 });
         if (row && row.dot.seq < from) return undefined;
       }

@@ -132,7 +132,12 @@ export class EscrowScheduler {
     return this.background.stop();
   }
 
-  /** Schedules a scan. Call it when this process has taken a shard over, or a shard has joined. */
+  /**
+   * Schedules a scan. Call it when this process has taken a shard over, or a shard has joined.
+   *
+   * The scan reads all entities of the types with a bounded counter, so each start and takeover has that
+   * cost.
+   */
   acquired(): void {
     this.scanWithin(0);
   }

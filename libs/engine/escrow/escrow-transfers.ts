@@ -299,6 +299,9 @@ export class EscrowTransfers {
   /**
    * The counters that are low here. Fields that this release does not declare need no share, because no
    * client can spend from them.
+   *
+   * Regions share only the units in advance (the side `spend`), and not the room below the `max` of a
+   * counter.
    */
   private missingShares({ entity, shard, type, state }: CounterEntity): readonly WantedEscrow[] {
     if (!state.exists) return [];
@@ -472,6 +475,8 @@ export class EscrowTransfers {
   private removeIfIdle(shortage: Shortage): void {
     const isIdle =
       shortage.needs.size === 0 && shortage.round === undefined && shortage.unanswered.size === 0;
+    // This also forgets `nextPrefetchMillis`. So if a request for a share is rejected, the next spend repeats
+    // it without the pause of `prefetchPauseMillis`.
     if (isIdle) this.shortages.delete(wantedKey(shortage.wanted));
   }
 

@@ -306,6 +306,7 @@ export class Ownership {
   private async takeOver(shard: number): Promise<LogFault | undefined> {
     const { log, timing, telemetry } = this.context;
     const leaseUntilMillis = this.leaseEndMillis();
+    // This can fail once if the former owner releases the shard at this moment. The next round tries again.
     const taken = await log.ownership.takeOver(shard, this.process, timing.leaseMillis);
     if (taken.kind === 'held') return undefined;
     const image = await log.shards.loadShard(shard);

@@ -9,6 +9,9 @@
  *     no client writes        all the room that local items leave
  *     clients write           `eventsBesideWritesMax`, or as many as there are local items
  *     commands are delayed    `eventsBesideDelayedWrites`, or as many as there are local items
+ *
+ * The cause of a delay is unknown here. So catching up yields to local writes even if they wait only for a
+ * slow database.
  */
 import type { Limits } from '../ports/limits.js';
 import {

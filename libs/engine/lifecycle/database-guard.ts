@@ -197,7 +197,8 @@ export class DatabaseGuard {
   /**
    * Stops this region if a response shows that it was removed. One such response is enough, because the other
    * regions may be silent, and further writes here would be lost. The exception is two regions that have
-   * removed each other: both would stop, so there the majority decides.
+   * removed each other: both would stop, so there the majority decides. If both sides of a network partition
+   * have removed each other, one side must join with empty databases (runbook unfinished-operation).
    *
    * @throws LogUnavailable
    */

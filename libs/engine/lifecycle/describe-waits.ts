@@ -57,6 +57,9 @@ export function fetchWaitOf(
         problem: `${waitText}, but its signature has an unknown key: no key of ${regionOf(next.actor)} in ATOLL_PUBLIC_KEYS verifies it`,
         remedy: `add the public key that ${regionOf(next.actor)} had when it wrote this event to ATOLL_PUBLIC_KEYS in all regions, and restart them. A clone of another deployment needs the public keys of the original`,
       };
+    // A region can store the start of a Kafka record without its signature (ADR 0018). If the origin then
+    // loses its Postgres and Kafka, no region can fetch that part. The same happens if the source of a clone
+    // is lost before the clone has joined. Only that second case has a test (`stored-proofs.spec.ts`).
     if (receiver.isUnprovenIn(region, shard, next))
       return {
         problem: `${waitText} without the signature of ${regionOf(next.actor)}, so ${region} cannot send it`,

@@ -13,6 +13,13 @@
  * The last two use term starts. A term start is the first entry of a leader, and says where the previous
  * epoch ends. If epoch 5 continues epoch 4 after event 17, then event 18 of epoch 4 is excluded, and no
  * region should have applied it (PROTOCOL §9).
+ *
+ * The runbook atoll-fork keeps one branch, but writes that had seen the other branch remain
+ * (`forks.gate.spec.ts`). Such a write can replace another without a conflict, or be visible before its
+ * cause.
+ *
+ * The search does not find regions that disagree about a change of the voters. The status reports them only
+ * if a join waits for that reason. Their elections can fail until one side is rebuilt.
  */
 import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { compareEpochs, formatEpoch, isAbove, sameEpoch } from '@atoll/core/consensus/epoch.js';
@@ -53,7 +60,12 @@ const requestMillisMax = 1_000;
  * this region look silent.
  */
 const waitMillisMax = 500;
-/** How many of the latest epochs of a shard are checked. Each costs a query after each takeover. */
+/**
+ * How many of the latest epochs of a shard are checked. Each costs a query after each takeover.
+ *
+ * A discarded strong write can stay applied in all regions. The status reports it until its shard has had
+ * this many more leaders.
+ */
 const epochsMax = 32;
 /** Events of a former leader that are read at once. */
 const pageEvents = 64;
@@ -228,6 +240,10 @@ export class Forks {
   /**
    * The first entry of an epoch that the decided log excludes, if this region has applied it. Entries are
    * applied in order, so the first one is enough.
+   *
+   * The opposite case is not searched. A region that has discarded a strong write never applies it, even if
+   * the branch with that write wins later. The status reports this only if the region has also applied a
+   * write of the losing branch. A verification finds the entity, and a rebuild repairs the region.
    *
    * @param next the epoch after it in the decided log
    */

@@ -327,6 +327,11 @@ export class Joining {
   /**
    * Promises the highest reported epoch. An epoch refers to a list of voters (a membership), so the promise
    * waits until this region stores that list.
+   *
+   * If a fork has discarded that list here while another region uses it, the join waits forever. The status
+   * then says which regions to rebuild. `forks.gate.spec.ts` tests that with three regions, but not with a
+   * clone or a bootstrap. The simulation can reach this wait after a restore of all five regions, and no
+   * directed test covers that.
    */
   private async promiseEpoch(state: ShardState): Promise<JoinFact> {
     const { firstVoters, memberships, workQueue } = this.parts;

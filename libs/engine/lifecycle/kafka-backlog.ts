@@ -23,6 +23,9 @@
  * - The time between two polls is added to at most one cause in `stalledMillis`: the `awaited` one.
  * - Any change of `stored` is progress, and clears `stalledMillis`. For a gap or a pause, any backlog that
  *   arrives is too.
+ *
+ * A shard reads only its local cluster, and does not combine the events of several. `waits.gate.spec.ts`
+ * tests the time limits.
  */
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { mayReceive } from '@atoll/core/lifecycle/join-state.js';

@@ -11,6 +11,10 @@
  *                                       │ another region has 2, and this                    │
  *                                       │ database is still new                             │
  *     created by this release ────────► 3 ──────────────────────────────────────────────────┘
+ *
+ * An old process that was paused during the switch can continue before its region has learned of it.
+ * Heartbeats then stop its streams. If only Kafka reaches it meanwhile, it can misread a new event. A
+ * verification finds that entity.
  */
 import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';

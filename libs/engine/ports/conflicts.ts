@@ -48,6 +48,8 @@ export interface ConflictQuery {
 /**
  * A command in a conflict, as its latest attempt made it. `changes` has only those at the place, or all for
  * `*`.
+ *
+ * A side has no `user`, although the history has it.
  */
 export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
   readonly changes: readonly Named<FieldChange>[];

@@ -97,6 +97,8 @@ export function isRemovalComplete(shards: readonly ShardOwner[], region: string)
  * Leaves out the removals that only stopped or joining databases have. Such a database may have missed the
  * return of the removed region, and drops the removal when it joins (`adoptRemovals`). If neither this
  * database nor a responding one is intact, all removals count.
+ *
+ * While regions are joining, the status can still be wrong about removals.
  */
 function withoutOutdatedRemovals(facts: OperationFacts): OperationFacts {
   const { shards, responses } = facts;

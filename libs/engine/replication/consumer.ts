@@ -71,6 +71,10 @@ export class Consumer {
     // A publisher's requests can overtake each other, so a missing record can lie before a stored one. The
     // search overlaps by as many records as can be in flight. A skipped record cannot be fetched if its
     // database is lost.
+    // The search runs backwards, and stops after this many records in a row that the shard has (64 by
+    // default). So after a restart or a takeover, the shard can silently skip an earlier record. It then
+    // fetches the event, which is lost only if every database that has it is lost too. A complete search
+    // would make each join read all that Kafka retains.
     const requestRecords = Math.ceil(limits.publishRequestEventsMax / limits.recordEventsMax);
     for (const origin of allRegions) this.read(state, origin, limits.publishSlots * requestRecords);
   }

@@ -163,6 +163,10 @@ export class Expiry {
     for (const shard of oldEvents.keys()) this.dueAtMillis.set(`${shard} ${rule.name}`, nextMillis);
   }
 
+  /**
+   * A scan reads all live entities of an expiring type. It runs every day, and more often for a short
+   * duration or a deadline.
+   */
   private intervalAfter({ rule: { intervalDays }, readMillis }: Scan): number {
     const { historyDayMillis } = this.context.timing;
     return intervalDays === undefined

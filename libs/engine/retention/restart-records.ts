@@ -19,6 +19,10 @@ export interface RestartRecordsParts {
  * An idle shard would wait for ever. So this class writes a restart record there: an event without effect. It
  * first gives all regions time to read their Kafka, because a lost event that arrives before the record is
  * saved.
+ *
+ * So a lost write is merged only for `restartRecordMillis` (10 minutes), and only if its region has not
+ * written since. If its retry was already compacted, it can take effect twice. `restart-records.gate.spec.ts`
+ * has the tests.
  */
 export class RestartRecords {
   /** The first round in which no region was away, in monotonic milliseconds. */

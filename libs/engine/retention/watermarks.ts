@@ -129,6 +129,8 @@ export class Watermarks {
     if (!watermark || !next || !covers(this.peerTracker.stable(shard), next.cursors)) return undefined;
     // One of the two is damaged. Compaction continues with later ones.
     if (!covers(next.cursors, watermark.cursors)) return undefined;
+    // Wrong watermarks that are in order pass this check. A missing old event can then look compacted, and a
+    // repair cannot always fetch it.
     return { upTo: watermark.cursors, untilMillis: watermark.createdMillis, next: next.cursors };
   }
 

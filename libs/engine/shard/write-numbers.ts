@@ -5,6 +5,9 @@
  *
  * The record of a number is a second mutation record of the holder's first event. So it has the same
  * uniqueness in the database, and expires at the same time. Its `digest` is the mutation id of the holder.
+ *
+ * The record identifies a transaction only by its first entity. So a retry that leaves out the transaction,
+ * and changes only another of its entities, is not rejected.
  */
 import { sameDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';

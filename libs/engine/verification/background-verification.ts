@@ -198,7 +198,8 @@ export class BackgroundVerification implements Runnable {
   /**
    * Compaction does not record which events it deletes. Below the last of them, only a replay of each entity
    * reveals a lost event. Compacted events are at least a week old, so an earlier run has usually checked
-   * them.
+   * them. Otherwise a lost event can look compacted. The region then only logs this warning. A run of
+   * `atoll verify --deep` finds the entity.
    */
   private async warnIfCompactedUnchecked({ checked }: BackgroundState): Promise<void> {
     const { log, telemetry } = this.context;

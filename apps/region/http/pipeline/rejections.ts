@@ -8,6 +8,10 @@ const sharePerTurn = 1 / 4;
  * Spreads rejections over the next turns of the event loop. A rejected client sends its next request at once,
  * so immediate rejections would fill every turn, and keep out new connections and accepted requests
  * (ADR 0014).
+ *
+ * Each rejection still costs CPU time. If plain HTTP callers send two or three times the capacity of the
+ * process, rejections can take all its time. Probes can then fail, although `next-turn.ts` lets new
+ * connections go first.
  */
 export class Rejections {
   private readonly waiting: (() => void)[] = [];

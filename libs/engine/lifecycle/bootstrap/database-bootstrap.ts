@@ -69,6 +69,8 @@ const stalledMillis = 60_000;
  * Runs in every process of the region. The process that has stored the last step does the next one, and the
  * others watch. If two do the same step, the database takes the first. A process holds one page in memory
  * (INV-15).
+ *
+ * It requests one page at a time, so a long round trip limits its speed.
  */
 export class DatabaseBootstrap {
   private readonly stopped = new Signal();
