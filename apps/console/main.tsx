@@ -179,6 +179,8 @@ function Screen({
   part,
   id,
 }: ScreenProps) {
+  // The role does not say which types the token may write. So a type that it may only read has write buttons
+  // too.
   const canWrite = role === 'write' || role === 'admin';
   if (screen === 'conflicts')
     return (

@@ -200,7 +200,8 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
 
   /**
    * A factory has no placeholder, and cannot run without a request. So its first result fails. It may return
-   * a singleton, whose handlers run.
+   * a singleton, whose handlers run. For a request-scoped factory, the error therefore comes only at the
+   * first use of its provider.
    */
   private rejectHandlersOfFactory(provider: Provider, singletons: ReadonlySet<unknown>): void {
     const factory = provider.metatype as (...injected: unknown[]) => unknown;

@@ -2,6 +2,10 @@
  * After a 4xx, a caller believes that its request has failed, and does not retry. But a retry can reject the
  * request because of what its first attempt has written: "not enough", after that attempt has paid. So the
  * regions are asked whether an earlier attempt got further.
+ *
+ * The check sees only the error of the handler. It sees neither the error of a guard, nor a status that a
+ * filter chooses or that the handler sets on the response. It also runs before any write that follows the
+ * error, by a filter or a later GraphQL mutation. Such a write makes the retry fail with `mutation_reused`.
  */
 import { HttpException } from '@nestjs/common';
 import { AtollError } from '@atoll/client';

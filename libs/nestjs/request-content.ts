@@ -95,6 +95,9 @@ export class HttpBody {
     // A handler that takes one part from the stream may have reached its end, or not. That must not decide
     // whether it can write.
     if (this.isMultipart && this.parsed() === undefined) return undefined;
+    // An interceptor can pass on an upload as a stream, as `FileStreamInterceptor` does. A small file has
+    // already arrived then, and a large one has not. So a write before the end of the stream needs
+    // `setBodyDigest` only for a large file, and a test with a small one does not show that.
     return this.hash?.digest();
   }
 

@@ -260,7 +260,8 @@ export type BoundedOperation =
 
 /**
  * The operators that `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot`
- * of the write that reserved.
+ * of the write that reserved. A `refund` does not refer to its spend, so it also adds units to an entity that
+ * was deleted and created again. `take` does not.
  */
 export type BoundedUpdate =
   | { readonly increment: number }
@@ -517,7 +518,8 @@ type TextOperation =
 type TextUpdate = {
   /**
    * Deletes and inserts at `index`. If it deletes, the write needs the read that `index` refers to, as
-   * `basedOn` or `ifUnchanged`.
+   * `basedOn` or `ifUnchanged`. The compiler does not check that; the region rejects the write with
+   * `observed_required`.
    */
   readonly splice: { readonly index: number; readonly delete: number; readonly insert: string };
 };

@@ -19,6 +19,8 @@ interface Sample {
 /**
  * Writes a line of progress to standard error every two seconds, until the work ends. If the total is known,
  * the line ends like `; 40%, about 3 min left`.
+ *
+ * A drain, an export, a publish and an undo pass no total, so they show no remaining time.
  */
 export async function withProgress<Result>(
   output: Pick<Output, 'warn'>,

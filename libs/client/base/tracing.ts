@@ -1,6 +1,8 @@
 /**
  * OpenTelemetry spans, by the conventions for database clients. A span has only names and error codes: error
  * messages and URLs contain ids and values. Code that runs in browsers must not import this file.
+ *
+ * Change feeds have no span.
  */
 import {
   context,

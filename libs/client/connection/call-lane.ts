@@ -13,6 +13,9 @@
  *   its place. No request keeps it beyond `placeMillisMax`, because its socket may hang.
  * - Load shedding. The queue ages only at a response, by the wait that the region reports, or by the time in
  *   which this process was idle. So no stall of the caller counts, and a silent process causes a failover.
+ *
+ * A region of version 0.2 sends no headers before its first result. So a frame whose calls all wait for
+ * another region holds one of the eight places for a second.
  */
 import { sharedCallsMax } from '@atoll/api/limits.js';
 import { linesMediaType, queuedHeader, type CallKind } from '@atoll/api/shared-calls.js';

@@ -121,6 +121,10 @@ export const misdirectedStatus = 421;
  * A NAT or a firewall forgets an idle connection, and then resets it or drops its packets. So a socket is not
  * used again after this time. It counts from the start of the last request, because the process may have been
  * frozen before it read the response.
+ *
+ * If a firewall drops the packets of a socket that was used more recently, its call waits 10 s for the retry
+ * in the same region. If that region passes its health checks but hangs all calls, the retry uses up the
+ * deadline, and only later calls fail over.
  */
 export const idleMillisMax = 4_000;
 

@@ -74,6 +74,8 @@ export async function callHttp(
     send: async (headers) => {
       for (const [name, value] of Object.entries(headers)) request.headers.set(name, value);
       const signal = init.signal ?? AbortSignal.timeout(callTimeoutMillis);
+      // `fetch` uses the DNS lookups of Node, which share a few threads. So names that get no answer can
+      // delay the other lookups of the service.
       return readResponse(await fetch(request, { signal }));
     },
   });

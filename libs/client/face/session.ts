@@ -94,7 +94,10 @@ type ReservedUnitsOf<S> = unknown extends S
  * for it.
  */
 interface SessionApi<S> {
-  /** The session token. Return it with your response, and pass it to the session of the next request. */
+  /**
+   * The session token. Return it with your response, and pass it to the session of the next request. Read it
+   * after parallel calls have ended: while many run, it can be too long for a header.
+   */
   readonly token: string | undefined;
   /**
    * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the
@@ -108,7 +111,8 @@ interface SessionApi<S> {
   /**
    * The session token and an idempotency key, for one call to another service. Send the same headers with
    * each retry of that call: a second `headersFor` returns the next key. Each attempt of a request with a key
-   * gets the same keys. `callHttp` and `callGrpc` do this for you.
+   * gets the same keys. `callHttp` and `callGrpc` do this for you. They also shorten the token, which can be
+   * too long while many calls run.
    *
    * @param purpose names the call, for example `order 17`. Calls are counted per purpose, so concurrent calls
    *   need different purposes
@@ -214,6 +218,8 @@ interface SessionApi<S> {
   /**
    * Runs the work, and runs it again if it throws a `retryable` AtollError. Each run gets the same ids and
    * keys, so its writes take effect once. If the request has no idempotency key, the work runs only once.
+   * Create any session with another key before `retry` or `take`: while the work runs, this session rejects
+   * writes from code that has since created one.
    *
    * @param purpose names the call, as for `take`
    * @param options `attempts` is the maximum number of runs. Default 3

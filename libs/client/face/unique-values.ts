@@ -180,6 +180,8 @@ export class UniqueValues {
             : { reads: [], changes: plan, result: '' };
         },
         // Every plan has the caller's operations, so a new plan cannot help if one of them is rejected.
+        // One case is missed: the use of a bounded counter of a type that was moved to strong is rejected
+        // with the same path as a concurrent change. So such a write is retried until its deadline.
         isConflictAt: (path) => !path.includes('/operations/'),
       });
     });

@@ -16,7 +16,8 @@ export interface LiveOptions<S = unknown> {
   readonly user: string | number;
   /**
    * The JSON file that `atoll schema browser` writes. With it, each value has the fields that the code
-   * expects.
+   * expects. Without it, a release that is first opened while its service or region is unreachable gets the
+   * stored values of the last release.
    */
   readonly schema?: BrowserSchema<S>;
   /** Called for each request, for example to add `Authorization`. */

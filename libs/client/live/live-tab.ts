@@ -285,6 +285,10 @@ export function createLiveTab(
     update();
   }
 
+  /**
+   * Computes all observed snapshots, after each change and each transaction. So changing all rows of a shown
+   * list takes quadratic time, and many seconds for 1,000 rows.
+   */
   function update(): void {
     const observed = [...entities.values()].filter(({ isObserved }) => isObserved);
     const texts = observed.flatMap(({ textReaders }) => [...textReaders]);

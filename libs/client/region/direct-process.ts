@@ -47,6 +47,8 @@ export interface DirectProcessOptions {
  * Only a verified process gets calls, and with them the token. The connection of the probes stays open: its
  * end shows that another program may have the address now. The end of an idle connection can get lost, so the
  * probes are repeated while there are calls.
+ *
+ * A call that is queued for the process when the caller is frozen is sent afterwards without a new probe.
  */
 export class DirectProcess {
   private readonly calls: CallQueue;

@@ -100,6 +100,8 @@ export class PositionWarnings {
     const use = this.useOf([method, ...names]);
     if (!this.has(use)) {
       this.add(use);
+      // After a failure, the next call with this purpose is the retry. The client cannot detect that the
+      // handler means a different item. So it warns only if an earlier call with this purpose has succeeded.
       return () => this.uses.delete(use);
     }
     warn(

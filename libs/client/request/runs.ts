@@ -69,6 +69,10 @@ const origins = new WeakMap<object, Map<Run, readonly [unknown, unknown]>>();
 /**
  * Makes the async context of a request differ from those of others. The mark can outlive its request, for
  * example on a connection. That is harmless, because it is only compared, and never chooses a session.
+ *
+ * A session with another key replaces the mark. So while the work of `take` or `retry` runs, its session
+ * rejects writes from code that has since created such a session. The remedy is to create both sessions
+ * first.
  */
 export function markAsyncContext(key: string): void {
   const context = contexts.getStore();
@@ -165,6 +169,12 @@ export class Runs {
     return [...running.keys()].some(({ work }) => work.kind === 'transaction') && this.isForeign();
   }
 
+  /**
+   * The async context does not show every lock. This misses a lock that two parallel works of the same
+   * request share. Without Nest, it also misses a lock that other code releases, if a helper has created the
+   * session after an `await`. A retry can then count twice, unless the callback is wrapped in
+   * `AsyncLocalStorage.bind`.
+   */
   private isForeign(): boolean {
     const running = origins.get(this.request);
     if (!running?.size || this.find(isRunningOrRepeated)) return false;

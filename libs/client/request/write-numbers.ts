@@ -19,7 +19,10 @@ import type { Failover } from '../failover/failover.js';
 import type { SessionSender } from './session-sender.js';
 import { matches, NumberHolders, type Holder, type Target } from './number-holders.js';
 
-/** The time that a parallel branch of the handler gets to repeat its write. Only a clash waits. */
+/**
+ * The time that a parallel branch of the handler gets to repeat its write. Only a clash waits. If the branch
+ * takes longer, another write to the same entity fails with `mutation_reused`.
+ */
 const branchMillis = 2_000;
 const pauseMillis = 20;
 

@@ -136,6 +136,10 @@ export class SessionCalls implements SessionHeader {
   /**
    * The header for a response, or for a call to another service. While many calls run, it has a token of
    * each, so it is joined until it fits. If no region responds, it stays as it is.
+   *
+   * `token`, `headersFor` and `follow` do not call this, and neither does a response that a Nest handler
+   * sends itself with `@Res()`. They take the tokens as they are, so the header or the URL can be too long
+   * while many calls run. A join is a read, so a service whose access token has no type cannot join tokens.
    */
   async fitHeader(given: string, use: 'request' | 'response' = 'request'): Promise<string> {
     const lengthMax = use === 'request' ? sentTokenLengthMax : shortTokenLength;

@@ -38,7 +38,10 @@ import { identify, isAlive } from './process-table.js';
 
 const pollMillis = 100;
 
-/** The start time of a holder that no process table lists. Its pid alone then identifies it. */
+/**
+ * The start time of a holder that no process table lists. Its pid alone then identifies it. So on Windows,
+ * the lock of a killed build stays while another process has its pid.
+ */
 const unknownStart = '';
 
 /**

@@ -174,7 +174,9 @@ export class RecentHistory {
     effects: readonly Effect[],
     above: Seen,
   ): Effect | undefined {
-    // The browser knows the dot of only one attempt of a retried change.
+    // The browser knows the dot of only one attempt of a retried change. So all attempts count as known, with
+    // all that they had seen. After a failover, the other attempt can have seen another user's change that
+    // the browser has not. A later offline change can then undo that change without a rejection.
     const known = [...this.events].filter(
       ([key, { actor, seq }]) => this.ownDots.has(key) || seq <= (above[actor] ?? 0),
     );

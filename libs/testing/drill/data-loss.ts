@@ -132,6 +132,8 @@ function causeOf(
     const copies = Math.max(acks === 'all' ? regions : 1, majorityOf(voters));
     return replaced >= copies ? 'too-few-acks' : 'broken-promise';
   }
+  // `replaced` does not say when the databases were lost. So if a drill replaces two, one after the other, a
+  // lost write with `acks: '1'` is not reported as a bug.
   if (survivors.includes(actorOf(write)) || replaced < requested) return 'broken-promise';
   return requested === 1 ? 'no-acks' : 'too-few-acks';
 }

@@ -16,7 +16,8 @@ export interface UnitSteps<T> {
    * proves nothing. Nor does `insufficient_escrow` of an inner `take`, so list all units in one.
    *
    * It is not called for a `retryable` AtollError, for `result_erased` or `client_closed`, or for an error
-   * that contains one.
+   * that contains one. The client cannot check your answer: after a wrong `true`, it can give back units that
+   * a concurrent attempt has sold.
    */
   isRejection(error: unknown): boolean | Promise<boolean>;
 }

@@ -208,6 +208,8 @@ async function holdAllOrNone(
   const { names } = context.failover;
   if (!rejection && !announced.earlier && announced.silentCount < names.length) return taken;
 
+  // The announcement is written through every region. So while one region's link to the leader is cut, a
+  // `take` with a key that finds too few units of a strong type fails with `unavailable`.
   if (rejection)
     for (const region of names)
       await storeNote(context, parts, { step: 'announce', region, note: `not all ${first.note}` });

@@ -182,6 +182,8 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
     if (withNewerRow(record, known) === record) return;
     takenRow = row;
     // A new object gets its first value at once.
+    // If this tab has missed another tab's change, and has not read the store yet, the object shows the row
+    // for a moment, and then the older stored value.
     if (isShown && (isLoaded || record.value !== undefined))
       transactInBackground((found) => withNewerRow(found, known));
     else append(known);
