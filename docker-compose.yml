@@ -36,6 +36,8 @@
 #   echo ATOLL_SCHEMA=/compose/atoll.config.js >> .env &&
 #   docker compose up --wait --force-recreate region-us region-eu region-ap
 #
+# The profile `dashboard` adds Prometheus and Grafana. Each container mounts only the secrets that it needs.
+#
 # Stop. The data and the secrets stay, unless you add --volumes.
 #   docker compose down
 #

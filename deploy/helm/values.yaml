@@ -15,7 +15,7 @@ secretName: ''
 
 # Without a number, a region starts with one pod, and `kubectl scale` or an autoscaler decides from then on.
 # With a number, Helm decides: an upgrade after `kubectl scale` fails, or restores this number. Removing it
-# leaves one pod.
+# leaves one pod. With Argo CD or Flux and no autoscaler, set 2.
 replicas: null
 
 # Without room for one more pod, set maxSurge: 0 and maxUnavailable: 1.
@@ -53,8 +53,9 @@ services:
 # Who may connect to the pods, besides the pods themselves and the loadBalancerSourceRanges.
 networkPolicy:
   enabled: true
-  # In Kubernetes syntax. Add your services, Prometheus, and regions in other namespaces. Default: this
-  # namespace.
+  # In Kubernetes syntax. Add your services, Prometheus, regions in other namespaces, a load balancer that
+  # hides the address of its caller, and the nodes for a NodePort. Your list replaces this default, so keep
+  # it: [{ podSelector: {} }, { namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: shop } } }]
   from:
     - podSelector: {}
 
@@ -88,7 +89,7 @@ extraVolumeMounts: []
 # They run before the region and before the doctor, and can write the first files.
 # With restartPolicy: Always, one keeps running beside both. A proxy to Postgres belongs here.
 extraInitContainers: []
-# They run beside the region, and not beside the doctor.
+# They run beside the region, and not beside the doctor. Restricted pod security needs their securityContext.
 extraContainers: []
 podAnnotations: {}
 podLabels: {}

@@ -34,7 +34,7 @@ interface InterceptingCall {
  * Calls a unary method of Nest's gRPC client, as in `callGrpc(session, 'order', this.orders.place, { id })`.
  * Keys, tokens and failures are treated as in `callHttp`.
  *
- * @throws the error of gRPC, if its status is one of `rejections`; otherwise `OutcomeUnknown`
+ * @throws OutcomeUnknown after a failure; the error of gRPC instead, if its status is one of `rejections`
  */
 export async function callGrpc<Message, Result>(
   session: CallingSession,

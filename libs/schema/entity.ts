@@ -35,7 +35,8 @@ export interface EntityOptions<
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
    * that it had seen. `delete-wins`: updates that had not seen the delete have no effect, and a later
-   * `update` fails with `precondition_failed`; `create` brings the entity back.
+   * `update` fails with `precondition_failed`; `create` brings the entity back. So does an `update` with
+   * `restoring`, or with a read of the deleted entity as `ifUnchanged`. An expiry counts as a delete.
    */
   readonly onDelete?: DeleteRule;
   /**
@@ -82,10 +83,25 @@ export interface EntityOptions<
    * `read`, `readMany` and `include` do not find the entity, and `create` and `update` fail with
    * `precondition_failed`, until it is deleted. A write that creates the entity must set the time. The type
    * must be eventual and `delete-wins`, and have no bounded counter.
+   *
+   * Durations are rounded up to whole hours: `'1h'` ends after one to three hours, and `'90d'` after 90 to 93
+   * days. The delete follows a deadline after one or two minutes, or later for millions of entities. Until
+   * then, lists, queries, totals, feeds, histories, `readAt` and open browsers show the entity. If another
+   * region has renewed it in time, it comes back whole. A deadline only rises, so to end an entity early,
+   * delete it.
    */
   readonly expires?: false | Expires<NoInfer<keyof F & string>>;
   /**
    * Frees the space of a deleted entity after `historyDays`, which it needs. Default: only with `expires`.
+   *
+   * An entity with an open conflict is deleted again when that conflict is as old as the history, and then
+   * purged. If regions declare different histories, the shortest wins. While the regions agree on a purge, a
+   * write to its ids fails with `not_yet_stable`. That takes a second, up to ten minutes after a start of
+   * Postgres, or as long as an outage that begins then.
+   *
+   * Afterwards, a write that is based on an earlier read fails with `precondition_failed`. The history counts
+   * as compacted, so a feed or an undo must begin after the last purged delete. The audit entries of
+   * erasures, the claims of unique values, and one small event per day, shard and type remain.
    */
   readonly purge?: boolean;
   /**
@@ -96,7 +112,9 @@ export interface EntityOptions<
   /**
    * Publishes all changes to a Kafka topic in each region (`docs/guides/events.md`). A record has only the
    * listed `fields`. It omits a value with more than `valueBytesMax` bytes of JSON: 16 KiB by default, and at
-   * most 256 KiB. Default: nothing is published.
+   * most 256 KiB. Default: nothing is published. The id, the named event and the metadata are always
+   * published. You cannot take a record back, so leave out secrets. Deploy this option to all regions before
+   * you rely on it.
    */
   readonly publish?: false | { readonly fields: readonly P[]; readonly valueBytesMax?: number };
   /** Each event carries it, so that consumers know under which schema its values were written. Default: 1. */

@@ -10,6 +10,21 @@ import type { Fields, KeysOf, ValueOf } from './field.js';
 /**
  * Finds the entities with given values in the fields `by`, in the order of the field `orderBy` and then of
  * their ids.
+ *
+ * A `text` or a map cannot be indexed. Strings are compared by their bytes, so `"100.00"` comes before
+ * `"50.00"`. So are times in a plain `z.string()` or inside an object.
+ *
+ * A field whose value schema accepts times is compared as an instant, and reads return the original string:
+ *
+ * - Times are ordered by their milliseconds, and then by id. So get the next page with `after`, and not with
+ *   the last time.
+ * - A bound is a `Date`, a `Temporal.Instant`, a `Temporal.ZonedDateTime`, or a string with a zone, and is
+ *   compared with all its digits. `prefix` is rejected. A stored value that is not a time matches no bound.
+ * - Other strings that the field accepts, such as `'never'`, are compared by their bytes with the times in
+ *   UTC. A local time is compared as UTC.
+ * - A bound for `z.iso.date()` or `z.iso.time()` is a string such as `2026-05-01` or `09:00`.
+ * - A `z.iso.duration()` supports neither bounds nor `orderBy`, and `PT60M` does not equal `PT1H`. Store
+ *   seconds instead.
  */
 export interface IndexSchema<
   By extends string = string,
@@ -25,7 +40,8 @@ export interface IndexSchema<
   readonly orderBy?: OrderBy;
   /**
    * Keeps a count for each key of `by`, and the sums of up to 8 fields: counters, or registers of numbers
-   * other than `multiValue`. `[]` only counts. `by` can then have no set and no `multiValue`.
+   * other than `multiValue`. `[]` only counts. `by` can then have no set and no `multiValue`. An entity
+   * without a value in a field of `by` has the key `null`, or that of the default.
    */
   readonly totals?: readonly Summed[];
 }

@@ -187,6 +187,12 @@ export interface Increment {
  * effect once. If two regions set it to different numbers, the later number wins, with a conflict. For stock
  * and quotas, use `boundedCounter`.
  *
+ * A whole value sets the number: if two users both change 5 to 2, it is 2, plus any concurrent increments.
+ *
+ * With `min: 0`, the removal of a line takes away only the units that it has seen. If us removes 2 teas while
+ * eu adds 1, the cart has 1. A concurrent decrement still applies. `min` is valid only in a map, and never
+ * rejects a write.
+ *
  * @param options `{ min: 0 }` declares the quantities of a map, as in `addWinsMap(counter({ min: 0 }))`.
  *   Reads omit a line below 1, and the next write of that line counts from 0. An existing field can adopt it.
  * @throws SchemaError if `min` is not 0
@@ -261,7 +267,8 @@ export type BoundedOperation =
 /**
  * The operators that `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot`
  * of the write that reserved. A `refund` does not refer to its spend, so it also adds units to an entity that
- * was deleted and created again. `take` does not.
+ * was deleted and created again. `take` does not. `refund` adds units like `increment`, but fails with
+ * `precondition_failed` while the entity is deleted.
  */
 export type BoundedUpdate =
   | { readonly increment: number }
@@ -289,6 +296,10 @@ export interface BoundedValue {
  * A counter that never leaves its bounds, in any region: for stock, quotas and balances. Each region spends
  * from its own escrow and requests more from other regions. The initial value is the one closest to 0 within
  * the bounds. A strong type has no escrow: its leader checks the bounds, and rejects `transfer`.
+ *
+ * `create` sets the initial units, so equal creations in several regions count once. Deliveries through
+ * `update` add up. A sale that is concurrent with a delete brings an `update-wins` entity back, without
+ * units.
  *
  * @throws SchemaError if the bounds are invalid
  *
@@ -468,7 +479,8 @@ const statusesMax = 256;
 
 /**
  * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial
- * value is the first status. An advance to an earlier status succeeds, and the value stays.
+ * value is the first status. An advance to an earlier status succeeds, and the value stays. Writing an
+ * earlier status as a whole value fails with `invalid_value`. A filter supports only `eq` and `ne`.
  *
  * @param statuses from first to last, with the ranks 0, 1, 2 and so on. Stored ranks must not change, so to
  *   insert a status later, give the ranks yourself: `{ placed: 0, packed: 0.5, shipped: 1 }`
@@ -528,6 +540,11 @@ type TextUpdate = {
  * A text field that several users can edit at the same time. It keeps all their insertions (yjs). If you save
  * a whole text, only the words that differ are written. Equal creations in several regions count once.
  * Unequal ones all stay, with a conflict.
+ *
+ * Two regions merge their saves as Git merges commits. Equal edits count once. Different changes of the same
+ * or adjacent lines have a conflict, and if both replace the same word, the later one shows. In one line,
+ * places that are 2,000 characters apart have none. Any later write of the text ends the conflict, so show
+ * the `conflicts` of a read in its form. To accept the merged text, save it, in a map with `at`.
  *
  * @example
  * ```ts

@@ -68,7 +68,8 @@ export interface StartOptions<Region extends string = DefaultRegion> {
   readonly loadBalancer?: boolean;
   /**
    * Runs the regions in containers of this image, not as processes. Needs Docker and the package
-   * `testcontainers`. Default: `ATOLL_REGION_IMAGE` of the environment.
+   * `testcontainers`. Default: `ATOLL_REGION_IMAGE` of the environment. `cutClients`, `slow` and `failOver`
+   * do not work in containers.
    */
   readonly image?: string | undefined;
   /**
@@ -121,7 +122,8 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
   /**
    * Makes all stored writes this much older, such as `'90d'` or `'2h'`, and deletes the entities that have
    * then expired, in all regions. Calls add up, each in whole hours. It moves no clock, so to test a
-   * deadline, set a near one. Needs regions in memory, which must all run and be connected.
+   * deadline, set a near one. Needs regions in memory, which must all run and be connected. It does not wait
+   * for compaction or a purge.
    */
   age(duration: `${number}${'h' | 'd'}`): Promise<void>;
   /**
@@ -131,7 +133,8 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
    * result. What differs between the runs without a fault is ignored, and so is `replayed`.
    *
    * Each run begins with `reset()`. Each failed attempt takes the `timeoutMillis` of your client, so set it
-   * to about 200. Needs regions in memory.
+   * to about 200. Needs regions in memory. It does not test concurrent attempts, or a retry in another
+   * region.
    *
    * @returns a description of each write that it has checked
    * @throws RetryCheckFailed with the write and the difference; also if the request stores nothing, or does
@@ -143,6 +146,9 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
 /**
  * Starts regions on free ports: in memory, or each with its own Postgres and Kafka. Resolves when they are in
  * contact with each other. They end with this process, however it ends.
+ *
+ * The regions use the real time. With a fake `Date`, give each request an idempotency key without a time,
+ * such as a random UUID, or its writes fail. Do not fake the timers, which the client needs.
  *
  * @throws StartFailed with what to install or to change
  *

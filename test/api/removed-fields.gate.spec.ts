@@ -131,7 +131,7 @@ afterAll(async () => {
   await servers?.stop();
 });
 
-/** In this order: the steps of docs/operating/deploys.md. */
+/** In this order: the steps of docs/operating/changing-a-field.md. */
 describe('a field is renamed, and fields, a nested property and a type are removed:', () => {
   it('export and import copy the old field into the new one', async ({ onTestFinished }) => {
     const directory = await mkdtemp(join(tmpdir(), 'atoll-rename-'));

@@ -6,14 +6,14 @@ import * as atollSchema from '@atoll/schema';
 import { useTwoRegions } from '../api/two-regions.js';
 import { guideFiles } from './guide-files.js';
 
-/* Runs two recipes of the guide to modelling, as they are written there. */
+/* Runs two recipes of the guide to lifetimes, as they are written there. */
 
 type Session = atollClient.Session<atollSchema.Atoll>;
 type Recipe<Result = unknown> = (session: Session, ...rest: (string | number)[]) => Promise<Result>;
 
 let serviceAheadMillis = 0;
 const packages = { '@atoll/schema': atollSchema, '@atoll/client': atollClient, 'node:crypto': crypto, zod };
-const load = guideFiles('modelling', packages, { Date: { now: () => Date.now() + serviceAheadMillis } });
+const load = guideFiles('lifetimes', packages, { Date: { now: () => Date.now() + serviceAheadMillis } });
 const { logins, logIn, useLogin, logOut } = load<{
   logins: atollSchema.Atoll;
   logIn: Recipe<string>;

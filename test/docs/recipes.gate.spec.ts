@@ -110,7 +110,7 @@ async function run(script: string, beforeCommand?: (command: string) => Promise<
   return output;
 }
 
-const deploys = 'docs/operating/deploys.md';
+const deploys = 'docs/operating/changing-a-field.md';
 
 describe.each([
   {
@@ -349,7 +349,7 @@ it('the cart of Dynamo keeps the items of concurrent carts, also a removed one',
   const { schema, putItem } = exportsOf<{
     schema: Atoll;
     putItem: (shopper: Session<Atoll>, id: string, item: string, count: number) => Promise<void>;
-  }>(blocksOf('docs/guides/modelling.md', 'Values that your code merges', 'ts')[0]!);
+  }>(blocksOf('docs/guides/conflicts.md', 'Values that your code merges', 'ts')[0]!);
   await start(schema);
   const shopperIn = (nearest: Region) => combineRegions<Atoll>([at[nearest]], { nearest }).session();
   const cart = { type: 'cart', id: '42' };

@@ -200,6 +200,42 @@ const client: Reference = {
   ],
 };
 
+const testKit: Reference = {
+  title: 'The test kit',
+  introduction:
+    'The options and methods of `@atoll/testing`. The guides [Testing](../guides/testing.md) and [Drills](../operating/drills.md) show how to use them.',
+  sections: [
+    {
+      title: 'Tests',
+      names: {
+        'libs/testing/start-atoll.ts': ['startAtoll', 'StartOptions', 'TestAtoll'],
+        'libs/testing/check-retries.ts': ['RetryCheck'],
+        'libs/testing/connected-atoll.ts': ['ConnectedAtoll'],
+        'libs/testing/regions.ts': ['Regions'],
+        'libs/testing/start-deployments.ts': ['startDeployments', 'TestDeployments'],
+      },
+    },
+    {
+      title: 'Drills',
+      introduction: 'In a test, `rehearse(drill, atoll)` runs a drill on regions that you have started.',
+      names: {
+        'libs/testing/drill/drill.ts': ['drill', 'Rehearsal'],
+        'libs/testing/drill/load.ts': ['Operation'],
+        'libs/testing/drill/moving-users.ts': ['MovingUsersPlan'],
+        'libs/testing/drill/report/report.ts': ['Expectations'],
+        'libs/testing/drill/drill-deployed.ts': ['drillDeployed', 'DeployedDrillPlan'],
+        'libs/testing/drill/pending-reverts.ts': ['Fault'],
+      },
+    },
+  ],
+  leftOut: wordsOf(`
+    AnyRead Check DeploymentsOptions Drill DrillPlan DrillProgress DrillRejected DrillReport DrillRun
+    LossCause LostWrite Measured PeriodReport RegionTimeline ReportProgress RetryCheckFailed Server
+    ShowProgress SlowLink StartFailed StepReport TestDeployment TokenEntry WriteAtRisk rehearse
+  `),
+  omitted: [...namesOn(client), ...client.leftOut, 'DatabaseFaults', 'Standbys'],
+};
+
 /** The source file of each entry point in the `package.json` of a package. */
 function entryPointsOf(folder: string): readonly string[] {
   const { exports } = JSON.parse(readText(`${folder}/package.json`)) as {
@@ -243,6 +279,7 @@ describe.each([
     reference: client,
     modules: ['libs/client/index.ts', 'libs/client/live/index.ts', 'libs/client/live/text.ts'],
   },
+  { path: 'docs/reference/testing.md', reference: testKit, modules: ['libs/testing/index.ts'] },
 ])('$path', ({ path, reference, modules }) => {
   it('is generated from the docstrings', async () => {
     await expect(renderReference(reference)).toMatchFileSnapshot(join(repositoryRoot, path));

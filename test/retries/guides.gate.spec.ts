@@ -58,9 +58,12 @@ async function writeConflictingCoupons(atoll: Regions): Promise<void> {
 
 /** The data that the snippets of each guide expect. */
 const setUps: Readonly<Record<string, (atoll: Regions, code: string) => Promise<unknown>>> = {
+  async conflicts(atoll) {
+    await write(atoll.in.us, 'cart', '42', { slot: 'evening' });
+    await writeConflictingCoupons(atoll);
+  },
   events: async () => undefined,
-  modelling: ({ in: { us } }) => write(us, 'cart', '42', { slot: 'evening' }),
-  services: writeConflictingCoupons,
+  services: async () => undefined,
   async 'stock-and-payments'({ in: { us } }, code) {
     for (const id of ['tea', 'cup', 'concert']) await write(us, 'stock', id, { units: { increment: 100 } });
     await write(us, 'wallet', 'acme:ann', { cents: { increment: 500 } });
@@ -181,11 +184,11 @@ describe('the tutorial', { tags: 'long' }, () => {
 });
 
 describe.each([
-  ['modelling', 'dynamo-cart', 'putItem', ['42', 'tea', 2]],
+  ['conflicts', 'dynamo-cart', 'putItem', ['42', 'tea', 2]],
   ['data-residency', 'directory', 'signUp', ['acme', 'europe']],
 ])('a function of %s.md is safe to repeat', { tags: 'long' }, (guide, file, name, given) => {
   const regions = useRegions(
-    guide === 'modelling'
+    guide === 'conflicts'
       ? `${schemaOf(guide, `${file}.ts`)}\nexport default schema;`
       : schemaOf(guide, `${file}.config.ts`),
   );

@@ -59,7 +59,9 @@ delete from atoll.process_secret where id = (select max(id) from atoll.process_s
 
 ## Certificates
 
-With \`tls\`, a process accepts and makes only TLS connections for HTTP and gRPC. \`atoll init\` creates a CA and the certificates, and [renews them](../operating/deployment.md#renew-the-certificates). If you use your own, follow these rules:
+With \`tls\`, a process accepts and makes only TLS connections for HTTP and gRPC. \`atoll init\` creates a CA for ten years, and certificates for one. \`atoll status\` warns 14 days before one expires. Run \`atoll init --renew\`, and deploy the new \`secrets/cert.pem\` of each region. Clients need no change.
+
+If you use your own certificates, follow these rules:
 
 - **One private CA** signs the certificates of all regions. For a certificate of a public CA, put a TLS proxy in front of the region.
 - **The certificate of a region** must be valid for both servers and clients. Its \`subjectAltName\` has \`REGION.atoll.internal\`, such as \`us.atoll.internal\`, and the names that clients use.
@@ -70,6 +72,8 @@ To replace the CA, append the new one to the file \`ca\` in all regions, then re
 ## The log and the audit
 
 A process logs one JSON object per line to standard error. Each \`POST\` under \`/v1/admin\`, except \`verify\`, is logged at the level \`audit\`, with the \`caller\`, the \`action\` and its \`target\`. One line has the outcome \`requested\`, and a second has \`done\`, \`rejected\` or \`unknown\`. After \`unknown\`, the operation may still take effect. A dry run writes only the second line.
+
+Postgres logs \`null value in column "digest" of relation "mutation"\` when a client uses one mutation id for two different commands. The second command fails with \`mutation_reused\`.
 `;
 
 function sectionOf(name: SettingName): string {

@@ -219,7 +219,7 @@ export const settingDefinitions = {
       .refine((name) => name !== 'public', 'the name public is reserved for topics')
       .default(defaultDeployment),
     description:
-      'Name of the deployment, such as `production` or `staging`. It must be the same in all its regions. Topics, signatures and databases contain it, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
+      'Name of the deployment, such as `production` or `staging`. It must be the same in all its regions. Topics, signatures and databases contain it, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. A new database waits while a deployment with the same name and other keys uses its Kafka. It cannot change',
   },
   region: {
     env: 'ATOLL_REGION',
@@ -233,7 +233,7 @@ export const settingDefinitions = {
     schema: postgresUrl,
     secret: true,
     description:
-      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`. With your own CA, `sslmode=verify-ca` [skips the check of the host name](../operating/postgres.md#managed-services)',
+      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`. With your own CA, `sslmode=verify-ca` skips the check of the host name, as a Cloud SQL IP address needs. That CA must then sign only your own servers. Without a CA, a process trusts those that are built into Node, and `NODE_EXTRA_CA_CERTS`',
   },
   trustNetwork: {
     env: 'ATOLL_TRUST_NETWORK',
@@ -247,14 +247,14 @@ export const settingDefinitions = {
     example: 'true',
     schema: z.stringbool().default(false),
     description:
-      'Accepts a Postgres that runs without `fsync` or `full_page_writes`. Set it only if the storage keeps each commit in another way. Otherwise a power failure loses acknowledged writes',
+      'Accepts a Postgres that runs without `fsync` or `full_page_writes`. Set it only if the storage keeps each commit in another way, as that of Neon does. Otherwise a power failure loses acknowledged writes',
   },
   standby: {
     env: 'ATOLL_STANDBY',
     example: 'synchronous',
     schema: z.enum(['none', 'synchronous']).default('none'),
     description:
-      'What the region does after Postgres has failed over to a standby. With `none`, it stops until you run `atoll region join`. With `synchronous`, it assumes that the standby has every event, and continues. Set that only if Postgres confirms each commit after the standby has it (`synchronous_standby_names`, with `synchronous_commit` at its default `on`)',
+      'What the region does after Postgres has failed over to a standby. With `none`, it stops until you run `atoll region join`. With `synchronous`, it assumes that the standby has every event, and continues. Set that only if Postgres confirms each commit after the standby has it (`synchronous_standby_names`, with `synchronous_commit` at its default `on`). Some managed services hide the functions that reveal a failover, which the doctor reports. A failover then counts as a [restart](../operating/runbooks/postgres-restart.md)',
   },
   cloneOf: {
     env: 'ATOLL_CLONE_OF',
@@ -286,7 +286,7 @@ export const settingDefinitions = {
     yaml: true,
     secret: true,
     description:
-      'Credentials per Kafka cluster; `*` stands for all other regions. `mechanism` (`plain` only with TLS, `scram-sha-256` or `scram-sha-512`), `username`, and `password` or `passwordFile`. The mechanism `oauthbearer` needs TLS, and takes only `tokenFile`',
+      'Credentials per Kafka cluster; `*` stands for all other regions. `mechanism` (`plain` only with TLS, `scram-sha-256` or `scram-sha-512`), `username`, and `password` or `passwordFile`. The mechanism `oauthbearer` needs TLS, and takes only `tokenFile`. Amazon MSK has SCRAM, or IAM through `oauthbearer` and a sidecar that renews the file. Confluent Cloud needs `plain` with an API key. Azure Event Hubs needs `plain`, the user name `$ConnectionString`, the connection string as the password, and topics that you create',
   },
   kafkaReplicationFactor: {
     env: 'ATOLL_KAFKA_REPLICATION_FACTOR',
@@ -328,7 +328,7 @@ export const settingDefinitions = {
     example: '127.0.0.1:7410',
     schema: z.union([address, z.literal('none')]).optional(),
     description:
-      'HTTP address of this process for [clients that call the owner of a shard](../operating/load-balancers.md#the-client-library-calls-the-owner), never that of a load balancer. With `none`, all requests go through the load balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
+      'HTTP address of this process for [clients that call the owner of a shard](../operating/load-balancers.md#the-client-library-calls-the-owner), never that of a load balancer. Set it if ports are mapped. With TLS, the certificate of each process must be valid for the host name of the client address. With `none`, all requests go through the load balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
   },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',
@@ -366,7 +366,7 @@ export const settingDefinitions = {
     secret: true,
     yaml: true,
     description:
-      'Bearer tokens of clients, each with a [role](#roles). To keep a token off the machine, write `sha256:` and its hash in hexadecimal instead. `types` limits an entry to [some types](../operating/access.md#permissions-per-type). An entry for [JWTs](../operating/access.md#jwts) has `issuer`, `claims` and optionally `user` in place of `token`. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
+      'Bearer tokens of clients, each with a [role](#roles). To keep a token off the machine, write `sha256:` and its hash in hexadecimal instead. `types` limits an entry to [some types](../operating/access.md#permissions-per-type). An entry for [JWTs](../operating/access.md#jwts) has `issuer`, `claims` and optionally `user` in place of `token`. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries). If a claim of a JWT is a list, such as `groups`, it must contain the value. Write a nested claim as a path, such as `realm_access.roles`. A top-level claim of that name takes precedence, so do not let users name claims',
   },
   issuers: {
     env: 'ATOLL_ISSUERS',
@@ -375,7 +375,7 @@ export const settingDefinitions = {
     schema: issuerList.default(new Map()),
     yaml: true,
     description:
-      'Issuers of [JWTs](../operating/access.md#jwts), by a name that entries of `tokens` use. `issuer` and `audience` are the required claims `iss` and `aud`. `keys` is a JSON Web Key Set: a file, or an https URL',
+      'Issuers of [JWTs](../operating/access.md#jwts), by a name that entries of `tokens` use. `issuer` and `audience` are the required claims `iss` and `aud`. Without `aud`, the `client_id` must be the audience. Use one that no other application or deployment uses. `keys` is a JSON Web Key Set of RSA, ECDSA or Ed25519 keys: a file, or an https URL. The issuer must publish a key 30 seconds before it signs with it. A token needs an expiry, at which its change feeds end. On Kubernetes, `kubectl get --raw /.well-known/openid-configuration` shows the issuer, and `kubectl get --raw /openid/v1/jwks` its keys. Save those again after each rotation',
   },
   peerKeys: {
     env: 'ATOLL_PEER_KEYS',
@@ -406,7 +406,8 @@ export const settingDefinitions = {
     env: 'ATOLL_KAFKA_DRIVER',
     example: 'platformatic',
     schema: z.enum(['platformatic', 'kafkajs']).default('platformatic'),
-    description: 'Kafka client library that publishes and consumes the records: `platformatic` or `kafkajs`',
+    description:
+      'Kafka client library that publishes and consumes the records: `platformatic` or `kafkajs`. Regions can use different ones. With `kafkajs`, a partition without a leader can pause its whole topic, and a process opens a connection for each partition that it writes. Crafted records, or a backlog that compresses very well, can exhaust its memory, so leave `compression.type` at `producer`. A damaged or oversized batch stops its reader until you switch to the default driver, which skips that batch. None of this loses an event',
   },
   publishIntervalMillis: {
     env: 'ATOLL_PUBLISH_INTERVAL_MILLIS',

@@ -51,7 +51,8 @@ export interface AtollOptions {
   /**
    * Calls wait in the client while a process is busy. New calls fail at once with `overloaded` while the wait
    * of the oldest, together with the wait that the process reports, exceeds this time in milliseconds. The
-   * time in which your own process computes does not count. Default 500.
+   * time in which your own process computes does not count. Default 500. If that process is the bottleneck,
+   * calls fail only when the queue has 128 MB, or after 15 s in it. Raise it for a bulk job.
    */
   readonly queueMillis?: number;
   /**

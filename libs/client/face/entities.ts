@@ -239,7 +239,8 @@ export interface EntityApi<E, All = unknown> {
   ): Promise<QueryPage<Selected<E, Names>, Counts, Included<E, All, With>, Lists>>;
   /**
    * Like `listAll`, for the entities that an index finds. The writes of this session never make it visit an
-   * entity twice. An entity whose indexed fields change before its visit can be missed.
+   * entity twice. An entity whose indexed fields change before its visit can be missed. Entities that the
+   * loop creates can be visited.
    *
    * @throws AtollError `too_large` after 100,000 entities, if a write of this session could cause a second
    *   visit
@@ -272,7 +273,8 @@ export interface EntityApi<E, All = unknown> {
   totals<I extends TotalsIndexName<E>>(index: I, ...query: OneKey<E, I>): Promise<Total<SummedFields<E, I>>>;
   /**
    * Yields the first page of a query, and yields it again whenever it changes, at most five times a second.
-   * It throws only errors that are not `retryable`, and otherwise waits for a region.
+   * It throws only errors that are not `retryable`, and otherwise waits for a region. It supports neither
+   * `filter` nor `include`.
    */
   followQuery<I extends IndexName<E>, const Names extends FieldList<E> = undefined>(
     index: I,
@@ -281,7 +283,9 @@ export interface EntityApi<E, All = unknown> {
   /**
    * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an
    * entity of an eventual type. Equal values then count once, also the first units of a bounded counter, and
-   * unequal ones record a conflict. For a strong type, only one succeeds.
+   * unequal ones record a conflict. For a strong type, only one succeeds. Of unequal values, a bounded or
+   * grow-only counter keeps the larger, and a text keeps both. An `increment` of a `counter` or
+   * `growOnlyCounter` always adds up, so write an initial value as a number.
    */
   create<const R extends ReturnedFields<E> = undefined>(
     id: string,
@@ -317,6 +321,12 @@ export interface EntityApi<E, All = unknown> {
    * @throws AtollError `not_converged` after the client's `timeoutMillis`, for example while a region is away
    */
   eraseAll(options: EraseAllOptions): Promise<number>;
+  /**
+   * Changes of different entities can arrive in any order, unless they are causal writes. After
+   * `position_expired`, it lists the entities, and continues from there. If it would miss the delete of a
+   * purged entity, it throws that error: discard your copy, and follow after `beginning`. A lost write, a
+   * repair and a changed `default` have no notification.
+   */
   follow(...wholeType: [] | [id: undefined, options: FollowOptions]): AsyncIterableIterator<Changed<E>>;
   /**
    * Yields the changes of one entity or of the whole type, at least once each. It starts after what the
@@ -341,6 +351,16 @@ export interface EntityApi<E, All = unknown> {
   /**
    * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Get the conflict from
    * `conflicts({ id })`, because only that call returns the values that a delete removed.
+   *
+   * The result lists in `left` the fields that it cannot restore, such as bounded counters, and those that
+   * the region does not declare.
+   *
+   * - A side of a text replaces the whole text, including the other side's edits. Its `value` can be `null`
+   *   after compaction, or beyond 5,000 events. It then cannot be restored.
+   * - The lost side of a counter sets that number, without the later increments. The kept side only resolves
+   *   the conflict.
+   * - Restore an entity that a delete has half emptied before anything else writes to it. Later, or after
+   *   compaction, only the concurrent edit comes back. A point-in-time read may still have the rest.
    *
    * @throws AtollError `precondition_failed` if another write has come first; `invalid_request` if no
    *   operation can write the side again

@@ -114,6 +114,9 @@ interface SessionApi<S> {
    * gets the same keys. `callHttp` and `callGrpc` do this for you. They also shorten the token, which can be
    * too long while many calls run.
    *
+   * Pass the response's token to `addToken`, and throw `OutcomeUnknown` if the callee may have written. Atoll
+   * does not pass the user on, and the callee must see the same one in each attempt.
+   *
    * @param purpose names the call, for example `order 17`. Calls are counted per purpose, so concurrent calls
    *   need different purposes
    */
@@ -152,6 +155,9 @@ interface SessionApi<S> {
    *
    * A retried request gets the result of the run that has written, whatever the function decides now. A run
    * that throws or writes nothing is checked too, but stores nothing, so its retry decides again.
+   *
+   * If many transactions change one entity, the caller nearest to the leader wins each conflict. Sending all
+   * of them to a service in that region is fairer.
    *
    * @param partitionKey the part of the ids that `partitionBy` selects, for example `acme`
    * @param purpose identifies the transaction in its request. After a failure, the next call with this
@@ -206,6 +212,10 @@ interface SessionApi<S> {
    * idempotent. After an error of `work` that is no rejection, the reservation waits for that retry until it
    * expires. Without an idempotency key, it is confirmed instead.
    *
+   * With an idempotency key, reserving waits until all regions have stored the reservation, so it fails while
+   * a region is down. A key from `newMutationId` avoids that wait. After a restart, with millions of
+   * entities, a reservation can expire minutes late.
+   *
    * @param purpose names the call, as for `take`
    * @param units `ReservedUnits` of a bounded counter that the schema has
    * @throws AtollError as `take` does; a `retryable` one if the confirmation or `compensate` fails
@@ -220,6 +230,11 @@ interface SessionApi<S> {
    * keys, so its writes take effect once. If the request has no idempotency key, the work runs only once.
    * Create any session with another key before `retry` or `take`: while the work runs, this session rejects
    * writes from code that has since created one.
+   *
+   * A single call needs no `retry`. With an idempotency key, the next identical write or batch after a
+   * `retryable` error is its retry. Until then, a delete of that entity or another value for its field fails
+   * with `unavailable`. After a success, an identical write is a new one, so do not repeat several writes in
+   * a loop of your own.
    *
    * @param purpose names the call, as for `take`
    * @param options `attempts` is the maximum number of runs. Default 3

@@ -34,11 +34,15 @@ export interface UniqueOptions<Type = string, Field = string, Claims = string> {
   readonly fields: readonly Field[];
   /** The type of the claims, as in that option. */
   readonly claims: Claims;
-  /** The partition key with its separator, such as `users:`. The id of each owner begins with it. */
+  /**
+   * The partition key with its separator, such as `users:`. The id of each owner begins with it. One process
+   * handles all owners of a prefix, so use one per tenant if values need to be unique only there.
+   */
   readonly prefix: string;
   /**
-   * The key of the hash in the id of a claim: at least 32 characters, the same in all services and regions.
-   * A call with another secret than the first of its type and prefix fails with `unique_misconfigured`.
+   * The key of the hash in the id of a claim: at least 32 characters, the same in all services and regions. A
+   * call with another secret than the first of its type and prefix fails with `unique_misconfigured`. Anyone
+   * with the secret and the data can test whether a value was ever registered, even after an erasure.
    */
   readonly secret: string;
   /**
@@ -55,7 +59,7 @@ type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> &
 
 /**
  * Writes an owner and its claims in one transaction. A retried request takes effect once, even if it sends
- * other values.
+ * other values. An erasure of the owner frees its values, and its id must not be used again.
  */
 export interface UniqueApi<E, Field> {
   /** @throws ValueTaken; AtollError `precondition_failed` if the entity exists */

@@ -35,7 +35,8 @@ const texts = new WeakMap<object, Map<string, LiveText>>();
 
 /**
  * A text field of a live object; the same object for the same field. It follows the field while it has a
- * subscription.
+ * subscription. The `value` of the object and the rows of lists show an edit only after it is saved. A
+ * rejection rolls back all later edits too.
  *
  * @throws AtollError `invalid_request` if `object` is not a live object
  *

@@ -57,7 +57,13 @@ export interface Saved {
 export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E>>> {
   /**
    * Shows the update at once, and saves all or nothing of it (`docs/guides/writing.md`). Creates the entity
-   * if it does not exist.
+   * if it does not exist. A browser can neither set a counter nor change a bounded counter. It recreates an
+   * erased entity, or a deleted one of a `delete-wins` type, only if it had seen that.
+   *
+   * The updates of an entity are saved in order, and a rejection does not cancel later ones. An update that
+   * contains the id of an entity whose creation is pending waits for that creation. An update is based on the
+   * value at the time of the call, so check that value before you save a draft. After a failover, the browser
+   * sends the last 100 changes of an entity again.
    *
    * @throws AtollError `overloaded` if 1,000 changes of the entity are pending; `invalid_request` if a value
    *   is not JSON
@@ -65,7 +71,11 @@ export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E
   readonly update: (fields: EntityUpdate<E>) => void;
   /** Like `update`, but takes operations of the HTTP API, such as those of a rejection. */
   readonly change: (operations: EntityOperation<E> | readonly EntityOperation<E>[]) => void;
-  /** @throws AtollError `overloaded`, as `update` does */
+  /**
+   * Load the entity first. A delete can be rejected if the browser has not seen the earlier changes.
+   *
+   * @throws AtollError `overloaded`, as `update` does
+   */
   readonly delete: () => void;
   /**
    * Resolves when all changes that are pending now are saved or rejected. It waits while the browser is
@@ -85,7 +95,11 @@ export interface Row<Value> extends Pick<ObjectSnapshot<Value>, 'pending' | 'con
 
 /** The state of a live list at one moment. */
 export interface RowsSnapshot<Value> {
-  /** The rows in the order of the query. The user's own changes add, remove and move rows at once. */
+  /**
+   * The rows in the order of the query. The user's own changes add, remove and move rows at once. While
+   * `hasMore` is true, a row that sorts after the last one is omitted. Changing all rows of a long list one
+   * by one takes quadratic time.
+   */
   readonly rows: readonly Row<Value>[];
   readonly hasMore: boolean;
   /**
@@ -98,7 +112,10 @@ export interface RowsSnapshot<Value> {
   readonly reason: string | undefined;
 }
 
-/** The result of a query. The last one is stored, so it also works offline. */
+/**
+ * The result of a query. The last one is stored, so it also works offline. With `select`, the live objects of
+ * its rows must be loaded separately.
+ */
 export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
   /** Raises the limit by its initial value, to at most 1,000. */
   readonly loadMore: () => void;
@@ -123,7 +140,7 @@ export interface LiveType<E> {
 export interface TabSnapshot extends SaveStatus {
   /**
    * False if pending changes are lost when the tab closes: the browser has no IndexedDB or Web Locks, or its
-   * storage fails.
+   * storage fails. Plain HTTP has no Web Locks. The browser then asks the user before the tab closes.
    */
   readonly isDurable: boolean;
 }

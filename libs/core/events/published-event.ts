@@ -11,11 +11,16 @@ export interface PublishedRecord<Name = string, Data = unknown, Value = unknown>
   readonly specversion: '1.0';
   /**
    * The id of the record. For a write, it is the same in all regions and for all attempts. Deduplicate side
-   * effects by it.
+   * effects by it. It depends on the idempotency key, so never reuse a key for a new write.
    */
   readonly id: string;
   /** `/atoll/DEPLOYMENT/TYPE` */
   readonly source: string;
+  /**
+   * The name of the write's event, or else `updated`, `deleted`, `expired` or `erased`. After the last two,
+   * delete all your copies. After `deleted`, check `value`, because a concurrent update can keep the entity.
+   * An erasure drops the entity's unsent records.
+   */
   readonly type: Name;
   /** The id of the entity. */
   readonly subject: string;
@@ -53,7 +58,11 @@ export interface PublishedChange<Data = unknown, Value = unknown> {
   readonly valueOmitted?: true;
   /** The version vector of the value. */
   readonly seen: Readonly<Record<string, number>>;
-  /** The database that has published the record. */
+  /**
+   * The database that has published the record. It changes when the database is restored, replaced or
+   * upgraded to a new major version of Postgres. Actors have no order, and the new one can have lower
+   * sequence numbers.
+   */
   readonly actor: string;
   readonly shard: number;
   /** Orders the records of one actor and shard. It has gaps. */

@@ -47,8 +47,9 @@ export interface DeployedDrillPlan<S, Region extends string> extends Omit<
    */
   readonly steps: Readonly<Record<string, DeployedStep<S, Region>>>;
   /**
-   * The drill fails if no region and no client notices a fault within this time after its command.
-   * Default 60.
+   * The drill fails if no region and no client notices a fault within this time after its command. Default
+   * 60. They notice a new problem in the status, a process that starts or stops, a failed attempt, and slow
+   * responses. Unrelated trouble can count too, so read "first new symptom" in the report.
    */
   readonly noticeSeconds?: number;
 }
@@ -60,7 +61,8 @@ const noticeSecondsMax = 600;
  * Rehearses a fault on a real deployment: default export of a file for `atoll drill run`.
  *
  * The commands that end its faults also run if a step fails, if the drill is interrupted, and when it starts
- * again after it was killed.
+ * again after it was killed. It starts only on a healthy deployment, and its clients run on the same machine.
+ * On Windows, it needs WSL.
  *
  * @example
  * ```ts

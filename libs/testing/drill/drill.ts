@@ -34,7 +34,7 @@ type DefaultRegion = 'us' | 'eu' | 'ap';
 export interface Rehearsal<S, Atoll> {
   /**
    * Requests per second, at most 500. They come in turn from a client near each region, which can reach all
-   * regions.
+   * regions. That holds during `cut` too, but not during `cutClients`.
    */
   readonly perSecond: number;
   /** One operation, or several by name, which take turns. The report has their numbers one by one. */
@@ -49,7 +49,11 @@ export interface Rehearsal<S, Atoll> {
    * region has the data.
    */
   readonly prepare?: (atoll: Atoll, report: ReportProgress) => Promise<unknown>;
-  /** The steps by name, in order. The last step must leave all regions running and connected. */
+  /**
+   * The steps by name, in order. The last step must leave all regions running and connected. To practise a
+   * runbook during a fault, add a step that waits. A step can show its progress with `report({ text, done,
+   * total })`.
+   */
   readonly steps: Readonly<Record<string, (atoll: Atoll, report: ReportProgress) => Promise<unknown>>>;
   /** How long the load continues before the first step and after each step. Default 5. */
   readonly stepSeconds?: number;

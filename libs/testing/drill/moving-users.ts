@@ -19,7 +19,10 @@ export interface MovingUsersPlan<S> {
   readonly to: string;
   /** What a user does in `from`. The drill does not measure it. */
   readonly before: (session: Session<S>) => Promise<unknown>;
-  /** Her request in `to`, in a session with the latest token from `before`. */
+  /**
+   * Her request in `to`, in a session with the latest token from `before`. After `remove`, a few of these
+   * fail with `session_lost_writes`.
+   */
   readonly after: (session: Session<S>, turn: number) => Promise<unknown>;
 }
 

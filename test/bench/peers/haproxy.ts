@@ -16,7 +16,7 @@ import { freeAddress } from '../servers.js';
  */
 export async function startHaproxy({ onEnd }: BenchmarkContext, http: string): Promise<string> {
   const { haproxy } = await providePrograms(['haproxy']);
-  const page = readFileSync(join(repositoryRoot, 'docs', 'operating', 'load-balancers.md'), 'utf8');
+  const page = readFileSync(join(repositoryRoot, 'docs', 'reference', 'connections.md'), 'utf8');
   const [, documented = ''] = /```haproxy\n(.*?)```/s.exec(page) ?? [];
   const address = await freeAddress();
   const directory = mkdtempSync(join(tmpdir(), 'atoll-haproxy-'));

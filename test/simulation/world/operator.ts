@@ -246,7 +246,7 @@ export class Operator {
     }
   }
 
-  /** "A lost branch" in docs/operating/backups.md. */
+  /** "A lost branch" in docs/operating/runbooks/atoll-fork.md. */
   private async writeAwaitedEntities(region: string): Promise<void> {
     const { world } = this;
     const { identity, shards } = world.database(region).memory;

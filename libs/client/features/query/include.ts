@@ -38,7 +38,10 @@ export interface Include<E, Given> {
 export type Included<E, All, Given> = [keyof Given] extends [never]
   ? unknown
   : {
-      /** The entity that each field refers to. `null` if it does not exist, or the field has no value. */
+      /**
+       * The entity that each field refers to. `null` if it does not exist, or the field has no value. It is
+       * also `null` if it has not reached this region yet.
+       */
       readonly included: {
         readonly [Field in keyof Given]: Found<
           Selected<

@@ -29,7 +29,8 @@ export interface QueryOptions<E, Counts extends boolean = boolean>
   /**
    * Conditions on any fields: `{ paid: true, cents: { gte: 100 }, tags: { contains: 'gift' } }`. The call
    * reads until its page is full, or fails with `deadline_exceeded` after the client's `timeoutMillis`. A
-   * condition that is `undefined` fails with `invalid_request`.
+   * condition that is `undefined` fails with `invalid_request`. The operators are `eq`, `ne`, `gt`, `gte`,
+   * `lt`, `lte` and `contains`, and all conditions must hold.
    */
   readonly filter?: EntityFilter<E> | undefined;
   /** Skips this many entities, at most 10,000. `after` is faster, and has no limit. */
@@ -80,7 +81,10 @@ export interface QueryPage<
       ? number
       : number | undefined
     : undefined;
-  /** The number of entities for each value of `in`, in that order, with `count: true`. */
+  /**
+   * The number of entities for each value of `in`, in that order, with `count: true`. `isCapped` means that
+   * the real number may be higher.
+   */
   readonly counts: Counts extends true ? readonly ValueCount[] : undefined;
 }
 

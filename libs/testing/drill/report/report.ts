@@ -13,7 +13,7 @@ type AtMost = number | Readonly<Record<string, number>>;
 export interface Expectations {
   /**
    * The RPO: the age of the oldest lost write when its region was lost. A limit of 0 also allows no lost
-   * write.
+   * write. A region counts as lost at its last acknowledged write or health response.
    */
   readonly rpoMillis?: AtMost;
   /** The RPO in writes: acknowledged writes that a region does not have at the end. */
