@@ -96,6 +96,8 @@ export async function recordAnswers(database: Database): Promise<Answers> {
     await record(`GET /v1/conflicts${path}`);
   await record('POST /v1/entities/item/query', { ...byTag, limit: 100, count: true, withPositions: true });
   await record('POST /v1/entities/shift/query', { index: 'byTime', range: { lte: '2026-05-01T00:00:00Z' } });
+  for (const type of ['item', 'account'])
+    await record(`POST /v1/entities/${type}/query`, { index: 'all', totals: true, limit: 0 });
   await record(`SQL select atoll_data.ids('item', 'byTag', '["kept"]')`);
   await record('SQL select * from atoll.unapplied_event_view order by shard, actor, seq');
 

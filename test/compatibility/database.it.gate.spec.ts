@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { migrate } from '@atoll/adapters/postgres/migrate.js';
 import { migrations } from '@atoll/adapters/postgres/migrations.js';
 import { finishUpgrade, verify } from '@atoll/client/admin';
+import type { FieldOperation } from '@atoll/engine/ports/commands.js';
 import { execute } from '../integration/own-database.js';
 import { passDay } from '../integration/retention/pass-days.js';
 import { askAgain, recordAnswers, type Answers, type Database } from './database-answers.js';
@@ -80,10 +81,13 @@ async function writeAndVerify(
   { us, eu, admins, converge }: PostgresRegions,
   names: readonly string[],
 ): Promise<void> {
-  const spend = { field: 'units', op: 'spend', by: 1 };
+  const operations: Readonly<Record<string, FieldOperation>> = {
+    stock: { field: 'units', op: 'spend', by: 1 },
+    login: { field: 'endsAt', op: 'raise', value: Date.parse('2201-01-01') },
+  };
   for (const region of [us, eu]) {
     for (const name of names) {
-      const command = update(name, entityOf(name).type === 'stock' ? spend : like);
+      const command = update(name, operations[entityOf(name).type] ?? like);
       // Some of these entities are deleted or erased.
       await region.commands.handle({ ...command, isRestoring: true }, wait);
     }
@@ -94,6 +98,16 @@ async function writeAndVerify(
   await expect
     .poll(() => verify(admins[0]!, { deep: true }), { interval: 1_000 })
     .toMatchObject({ outcome: 'equal', findings: [], skipped: [] });
+}
+
+async function expectRightTotals({ admins }: PostgresRegions): Promise<void> {
+  for (const admin of admins) {
+    const { entities } = await admin.list('item', { limit: 1_000 });
+    const likes = entities.reduce((sum, { value }) => sum + Number(value!['likes']), 0);
+    await expect
+      .poll(() => admin.query('item', { index: 'all', totals: true, limit: 0 }))
+      .toMatchObject({ totals: [{ count: entities.length, sums: { likes } }] });
+  }
 }
 
 it.for(dumps.versions)(
@@ -120,6 +134,7 @@ it.for(dumps.versions)(
         await expect.poll(() => [us, eu].map(({ protocol }) => protocol.inUse)).toEqual([3, 3]);
         await passDay([urls.us, urls.eu]);
         await writeAndVerify(regions, names);
+        await expectRightTotals(regions);
       }),
     );
   },

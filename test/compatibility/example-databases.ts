@@ -21,8 +21,9 @@ const features = [
   'event where has_met',
   `event where entity_id = 'reborn' and position('"floor"' in body) > 0`,
   'index_entry',
+  'index_total',
   'last_compacted',
-  'migration where oldest_protocol_version >= 2',
+  'migration where oldest_protocol_version >= 3',
   'mutation',
   'outbox',
   `shard_owner where actors #> '{removed,ap}' is not null`,
@@ -32,6 +33,9 @@ const features = [
   `unapplied_event where state = 'pending'`,
   `unapplied_event where state = 'quarantined'`,
 ];
+
+const setBody = (value: string) => ({ field: 'body', op: 'set', value }) as const;
+const endAt = (day: string) => ({ field: 'endsAt', op: 'raise', value: Date.parse(day) }) as const;
 
 const purged = ['visit/purged', 'visit/reborn'];
 
@@ -78,6 +82,9 @@ export async function dumpExampleDatabases() {
     const { servers, us, eu } = regions;
     const written = await writeExampleData({ us, eu, cut: () => servers.cut(), heal: () => servers.heal() });
     const created = await createConcurrently(regions);
+    await saveConcurrently(regions, 'item/saved');
+    await us.commands.handle(update('login/open', endAt('2200-01-01')), wait);
+    await eu.commands.handle(update('viewing/watched', like), wait);
     for (const name of purged) {
       await us.commands.handle(update(name, like), wait);
       await us.commands.handle({ ...update(name), kind: 'delete' }, wait);
@@ -88,12 +95,18 @@ export async function dumpExampleDatabases() {
     for (let day = 0; day < 12; day += 1) await passDay([urls.us, urls.eu]);
     await untilNone([urls.us, urls.eu], `select from atoll.entity where id in ('purged', 'reborn')`);
     await us.commands.handle(update('visit/reborn', like), wait);
-    return [...written, ...created, ...purged];
+    await us.commands.handle(update('login/ended', endAt('2020-01-01')), wait);
+    return [...written, ...created, ...purged, 'item/saved', 'login/open', 'login/ended', 'viewing/watched'];
   });
 
   // A process looks for expired entities when it starts.
   const entities = await withRegions(urls, later, async (regions) => {
-    await untilRowsIn(urls.us, [`event where position('"expired"' in body) > 0`]);
+    await untilRowsIn(
+      urls.us,
+      ['visit', 'login'].map(
+        (type) => `event where entity_type = '${type}' and position('"expired"' in body) > 0`,
+      ),
+    );
     await leaveWorkUnfinished(regions);
     await writeWithoutMajority(regions, update('account/undecided', like));
     await untilRowsIn(urls.us, features);
@@ -110,7 +123,6 @@ async function createConcurrently({
   eu,
   converge,
 }: PostgresRegions): Promise<readonly string[]> {
-  const setBody = (value: string) => ({ field: 'body', op: 'set', value }) as const;
   const creations = (number: number): readonly Command[] => [
     update('stock/created', { field: 'units', op: 'increment', by: number }),
     update('item/created', setBody('We meet on Monday.'), { field: 'views', op: 'set', value: number }),
@@ -135,6 +147,18 @@ async function createConcurrently({
   const save = update('item/created', setBody('All of us meet on Friday.'));
   await us.commands.handle({ ...save, observed, writeNumber: `${'r'.repeat(22)}:1` }, wait);
   return ['stock/created', 'item/created'];
+}
+
+/** After the switch to protocol 3, two saves of one line have a conflict. */
+async function saveConcurrently({ servers, us, eu, converge }: PostgresRegions, name: string): Promise<void> {
+  await us.commands.handle({ ...update(name, setBody('Take 10 mg.')), ifMatch: 'absent' }, wait);
+  await converge();
+  const { seen: observed } = await us.reader.read(entityOf(name), wait);
+  servers.cut();
+  await us.commands.handle({ ...update(name, setBody('Take 20 mg.')), observed }, wait);
+  await eu.commands.handle({ ...update(name, setBody('Take 30 mg.')), observed }, wait);
+  servers.heal();
+  await converge();
 }
 
 /** Partitions us from the others while it is the leader. It stores the command, and cannot decide it. */

@@ -64,6 +64,8 @@ const pinned: Readonly<Record<string, string>> = {
   'protocol-3d/api.json.gz': 'f4ecb2f7e72840d8b95833dbee47f9af638a29222d383e508098677a6505c8b1',
   'protocol-3d/http-api.json.gz': 'cb21c8183a7a15e755964226c45f52aca157a9070824289492580536869cb38f',
   'protocol-3e/api.json.gz': '11f1229bfb33047dde7830ee190ff327235000a2e0ffe8cefc0306d41407dbc0',
+  'protocol-3e/database-answers.json.gz': '657ae8b3b4bbc9be7fadcfd926fb965d5db9f49c49ac0fcb40ef42b03ab71596',
+  'protocol-3e/databases.json.gz': '6d0f33856d805ab698ffa17d3ca27e7e3fc43f4ab1eb5465542547b9f186454c',
   'protocol-3e/http-api.json.gz': '87d605f8a494d0912d2128a6c8fb08ad26e6ac2d8f56ee278d133604c095cab0',
 };
 
