@@ -94,10 +94,10 @@ export interface EntityOptions<
   /**
    * Frees the space of a deleted entity after `historyDays`, which it needs. Default: only with `expires`.
    *
-   * An entity with an open conflict is deleted again when that conflict is as old as the history, and then
-   * purged. If regions declare different histories, the shortest wins. While the regions agree on a purge, a
-   * write to its ids fails with `not_yet_stable`. That takes a second, up to ten minutes after a start of
-   * Postgres, or as long as an outage that begins then.
+   * A deleted entity whose delete conflicts with an edit is deleted again when that conflict is as old as the
+   * history, and then purged. If regions declare different histories, the shortest wins. While the regions
+   * agree on a purge, a write to its ids fails with `not_yet_stable`. That takes a second, up to ten minutes
+   * after a start of Postgres, or as long as an outage that begins then.
    *
    * Afterwards, a write that is based on an earlier read fails with `precondition_failed`. The history counts
    * as compacted, so a feed or an undo must begin after the last purged delete. The audit entries of

@@ -31,8 +31,10 @@ interface RegisterOptions<Value> {
   /** Value that reads return while the field has none. Default: null. */
   readonly default?: Value;
   /**
-   * A write that creates the entity must set the field, and no write can clear it (`docs/guides/writing.md`).
-   * A field that becomes required in a later release needs a default. Default: false.
+   * A write that creates the entity must set the field, and no write can clear it. It can still lose its
+   * value to a delete that is concurrent with an edit. So its type includes `null`, unless it has a default
+   * or the entity type is strong. A field that becomes required in a later release needs a default. Default:
+   * false.
    */
   readonly required?: boolean;
 }
@@ -266,9 +268,11 @@ export type BoundedOperation =
 
 /**
  * The operators that `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot`
- * of the write that reserved. A `refund` does not refer to its spend, so it also adds units to an entity that
- * was deleted and created again. `take` does not. `refund` adds units like `increment`, but fails with
- * `precondition_failed` while the entity is deleted.
+ * of the write that reserved.
+ *
+ * `refund` adds units like `increment`, but fails with `precondition_failed` while the entity is deleted. It
+ * does add them to an entity that was deleted and created again. `take` gives no units back to such an
+ * entity.
  */
 export type BoundedUpdate =
   | { readonly increment: number }

@@ -116,7 +116,7 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
   /**
    * Removes all data and published records, ends all faults, and replaces the sessions of `in`. Addresses and
    * access tokens stay. The regions then reject earlier session tokens and feed positions. With servers, it
-   * takes as long as a start.
+   * takes as long as a start. Restart a service that uses `@OnChange` afterwards.
    */
   reset(): Promise<void>;
   /**
@@ -147,8 +147,9 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
  * Starts regions on free ports: in memory, or each with its own Postgres and Kafka. Resolves when they are in
  * contact with each other. They end with this process, however it ends.
  *
- * The regions use the real time. With a fake `Date`, give each request an idempotency key without a time,
- * such as a random UUID, or its writes fail. Do not fake the timers, which the client needs.
+ * The regions use the real time. If a fake `Date` is an hour ahead or a day behind, give each request an
+ * idempotency key without a time, such as a random UUID, or its writes fail. Do not fake the timers, which
+ * the client needs.
  *
  * @throws StartFailed with what to install or to change
  *

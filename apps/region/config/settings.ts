@@ -233,7 +233,7 @@ export const settingDefinitions = {
     schema: postgresUrl,
     secret: true,
     description:
-      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`. With your own CA, `sslmode=verify-ca` skips the check of the host name, as a Cloud SQL IP address needs. That CA must then sign only your own servers. Without a CA, a process trusts those that are built into Node, and `NODE_EXTRA_CA_CERTS`',
+      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`. With your own CA, `sslmode=verify-ca` skips the check of the host name, as a Cloud SQL IP address needs. That CA must then sign only your own servers. Without a CA, a process trusts those that are built into Node and those in `NODE_EXTRA_CA_CERTS`, but not those of the operating system',
   },
   trustNetwork: {
     env: 'ATOLL_TRUST_NETWORK',
@@ -375,7 +375,7 @@ export const settingDefinitions = {
     schema: issuerList.default(new Map()),
     yaml: true,
     description:
-      'Issuers of [JWTs](../operating/access.md#jwts), by a name that entries of `tokens` use. `issuer` and `audience` are the required claims `iss` and `aud`. Without `aud`, the `client_id` must be the audience. Use one that no other application or deployment uses. `keys` is a JSON Web Key Set of RSA, ECDSA or Ed25519 keys: a file, or an https URL. The issuer must publish a key 30 seconds before it signs with it. A token needs an expiry, at which its change feeds end. On Kubernetes, `kubectl get --raw /.well-known/openid-configuration` shows the issuer, and `kubectl get --raw /openid/v1/jwks` its keys. Save those again after each rotation',
+      'Issuers of [JWTs](../operating/access.md#jwts), by a name that entries of `tokens` use. `issuer` and `audience` are the required claims `iss` and `aud`. Use an audience that no other application or deployment uses. If a token has no `aud`, its `client_id` must equal the audience. `keys` is a JSON Web Key Set of RSA, ECDSA or Ed25519 keys: a file, or an https URL, which needs `NODE_EXTRA_CA_CERTS` for a private CA. The issuer must publish a key 30 seconds before it signs with it. A token needs an expiry, at which its change feeds end. On Kubernetes, `kubectl get --raw /.well-known/openid-configuration` shows the issuer, and `kubectl get --raw /openid/v1/jwks` its keys. Save those again after each rotation',
   },
   peerKeys: {
     env: 'ATOLL_PEER_KEYS',

@@ -199,7 +199,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   database_bytes: {
-    help: 'Size of the tables and indexes of this region on disk, without the write-ahead log. It is measured every 10 minutes. Take the maximum over the processes',
+    help: 'Size of the tables and indexes of this region on disk, without the write-ahead log. It is measured every 10 minutes. Take the maximum over the processes. Without metrics of the volume, alert when it exceeds 70% of the volume',
     labels: [],
   },
   log_held_bytes: {

@@ -224,7 +224,7 @@ export async function* publishType(
 
 /**
  * Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains.
- * Calls with the same `mutationId` erase it once.
+ * Calls with the same `mutationId` erase it once. Any other call also erases all writes since the first.
  */
 export function eraseEntity(
   region: AdminClient,

@@ -16,7 +16,8 @@ export type CallingSession = Pick<Session<unknown>, 'headersFor' | 'addToken'>;
 export interface HttpCallOptions extends RequestInit {
   /**
    * The statuses with which the service says that no attempt of this call has taken effect, for example
-   * `[412]`. Default: none.
+   * `[412]`. Default: none. Even a 401 or a 429 proves nothing, because an earlier attempt may have
+   * succeeded.
    */
   readonly rejections?: readonly number[];
 }

@@ -218,7 +218,8 @@ export interface EntityApi<E, All = unknown> {
   /**
    * A page of the entities that an index finds. The next page can come from any region. With a `filter`, an
    * `offset`, or more than 100 values in `in`, the call may take several requests, so the page is not a
-   * consistent snapshot.
+   * consistent snapshot. If the indexed fields of an entity change between two pages, it can appear twice or
+   * be missed.
    *
    * @throws AtollError `unknown_index`; `index_not_ready` if no reachable region has built the index in time;
    *   `too_large`
@@ -321,18 +322,17 @@ export interface EntityApi<E, All = unknown> {
    * @throws AtollError `not_converged` after the client's `timeoutMillis`, for example while a region is away
    */
   eraseAll(options: EraseAllOptions): Promise<number>;
-  /**
-   * Changes of different entities can arrive in any order, unless they are causal writes. After
-   * `position_expired`, it lists the entities, and continues from there. If it would miss the delete of a
-   * purged entity, it throws that error: discard your copy, and follow after `beginning`. A lost write, a
-   * repair and a changed `default` have no notification.
-   */
   follow(...wholeType: [] | [id: undefined, options: FollowOptions]): AsyncIterableIterator<Changed<E>>;
   /**
    * Yields the changes of one entity or of the whole type, at least once each. It starts after what the
    * session has seen, or now in a new session. If a region fails, it continues in another without a gap. For
    * the whole type, write `follow()` or `follow(undefined, { after })`. An id that may be `undefined` does
    * not compile.
+   *
+   * Changes of different entities can arrive in any order, unless they are causal writes. After
+   * `position_expired`, it reads the entities, and continues from there. If a feed of the whole type would
+   * miss the delete of a purged entity, it throws that error: discard your copy, and follow after
+   * `beginning`. A lost write, a repair and a changed `default` have no notification.
    */
   follow(id: string, options?: FollowOptions): AsyncIterableIterator<Changed<E>>;
   /**
@@ -359,7 +359,7 @@ export interface EntityApi<E, All = unknown> {
    *   after compaction, or beyond 5,000 events. It then cannot be restored.
    * - The lost side of a counter sets that number, without the later increments. The kept side only resolves
    *   the conflict.
-   * - Restore an entity that a delete has half emptied before anything else writes to it. Later, or after
+   * - After a delete and a concurrent edit, restore the entity before any other write. Later, or after
    *   compaction, only the concurrent edit comes back. A point-in-time read may still have the rest.
    *
    * @throws AtollError `precondition_failed` if another write has come first; `invalid_request` if no

@@ -29,8 +29,8 @@ export type PublishedEvent<E> = RecordOf<
 
 /**
  * The Kafka topic with the changes of a type that has `publish`. Each region has it in its own cluster. Do
- * not add partitions to it. Atoll does not use the default partitioner of Kafka, so a stream join must
- * repartition the records.
+ * not add partitions to it, because that can reorder records. Atoll does not use the default partitioner of
+ * Kafka, so a stream join must repartition the records.
  *
  * @param deployment `ATOLL_DEPLOYMENT` of the regions, if they set it
  */

@@ -57,13 +57,17 @@ export interface Saved {
 export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E>>> {
   /**
    * Shows the update at once, and saves all or nothing of it (`docs/guides/writing.md`). Creates the entity
-   * if it does not exist. A browser can neither set a counter nor change a bounded counter. It recreates an
-   * erased entity, or a deleted one of a `delete-wins` type, only if it had seen that.
+   * if it does not exist. A browser can neither set a counter nor change a bounded counter. An update
+   * recreates an erased entity, or a deleted `delete-wins` entity, only if the browser has received the
+   * erasure or delete.
    *
    * The updates of an entity are saved in order, and a rejection does not cancel later ones. An update that
    * contains the id of an entity whose creation is pending waits for that creation. An update is based on the
    * value at the time of the call, so check that value before you save a draft. After a failover, the browser
    * sends the last 100 changes of an entity again.
+   *
+   * A late update never loses against a value that its user has seen. Adjusting the device's clock can make
+   * it look older. An update of a strong type stays pending while there is no majority.
    *
    * @throws AtollError `overloaded` if 1,000 changes of the entity are pending; `invalid_request` if a value
    *   is not JSON

@@ -61,7 +61,7 @@ export interface PublishedChange<Data = unknown, Value = unknown> {
   /**
    * The database that has published the record. It changes when the database is restored, replaced or
    * upgraded to a new major version of Postgres. Actors have no order, and the new one can have lower
-   * sequence numbers.
+   * sequence numbers. So after a redelivery, a projection can show an older value until it has caught up.
    */
   readonly actor: string;
   readonly shard: number;
