@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { useFastClock } from '../fast-clock.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 import { runAtoll } from './run-atoll.js';
+import { apiSchema } from './schema.js';
 
 useFastClock();
 
@@ -86,3 +87,19 @@ it('switches all regions', { timeout: apiServerStartMillisMax }, async () => {
   expect(writingNewForms()).toEqual(regions);
   expect((await atoll('status')).out).not.toContain('upgrade');
 });
+
+// A process of the earlier version responds that its own upgrade is finished.
+it.for([
+  ['0.0.1', 0, ''],
+  ['0.1.0', 4, expect.stringContaining('not finished: us runs 0.0.0; eu runs 0.1.0')],
+] as const)(
+  'does not call the upgrade finished beside another minor version: %s',
+  { timeout: apiServerStartMillisMax },
+  async ([version, code, err]) => {
+    servers.versions.set('eu', version);
+    await servers.restart('eu', apiSchema);
+    urls['eu'] = (await servers.listen('eu')).base;
+    await expect.poll(async () => (await atoll('status')).code).toBe(0);
+    expect(await atoll('upgrade', 'finish', '--apply')).toMatchObject({ code, err });
+  },
+);

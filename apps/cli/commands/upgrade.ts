@@ -1,8 +1,14 @@
 import type { Command } from 'commander';
-import { finishUpgrade } from '@atoll/client/admin';
-import { exitCodes } from '../terminal/exit.js';
+import {
+  describeVersions,
+  finishUpgrade,
+  readTopology,
+  versionsOf,
+  type RegionClient,
+} from '@atoll/client/admin';
+import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import { dryRunNote } from '../terminal/output.js';
-import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
+import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from './endpoints.js';
 import type { Invocation } from './invocation.js';
 
 export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
@@ -12,9 +18,11 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
     .option('--apply', 'make the change; without it, only check that all processes have the new version')
     .action((flags: EndpointFlags & { readonly apply?: boolean }) =>
       invocation.run(async (output) => {
-        const region = await connectRegion(flags);
+        const regions = await connectRegions(flags);
+        const region = chooseRegion(regions, flags.region);
         const result = await finishUpgrade(region, { dryRun: flags.apply !== true });
         const { applied, protocolVersion, pendingIn } = result;
+        if (pendingIn.length === 0) await requireOneVersion(regions);
         const version = `protocol version ${protocolVersion}`;
         output.answer(result, () => {
           if (pendingIn.length === 0)
@@ -27,4 +35,23 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
         return applied && pendingIn.length > 0 ? exitCodes.notConverged : exitCodes.ok;
       }),
     );
+}
+
+/**
+ * A process of the earlier version does not know the new protocol version. If it gets the request, it responds
+ * that the upgrade to its own version is finished.
+ *
+ * @throws CommandFailed if processes of several minor versions run
+ */
+async function requireOneVersion(regions: readonly RegionClient[]): Promise<void> {
+  // The command itself needs a route to only one region.
+  const read = await Promise.allSettled(regions.map((region) => readTopology(region)));
+  const topologies = read.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+  const minors = topologies.flatMap(versionsOf).map((version) => version.split('.', 2).join('.'));
+  if (new Set(minors).size <= 1) return;
+  const running = topologies.map((topology) => `${topology.region} runs ${describeVersions(topology)}`);
+  throw new CommandFailed(
+    exitCodes.rejected,
+    `the upgrade is not finished: ${running.join('; ')}. Replace the processes of the earlier version first`,
+  );
 }

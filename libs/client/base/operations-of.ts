@@ -71,7 +71,9 @@ export function operationsOf(
     const given = propertiesOf(write);
     const used = operatorEntries.filter(([op]) => Object.hasOwn(given, op));
     if (used.length === 0 || used.length < Object.keys(given).length)
-      throw invalidRequest(`field "${field}": expected operators; write an object as { set: … }`);
+      throw invalidRequest(
+        `field "${field}": expected operators (${Object.keys(operators).join(', ')}); write an object as { set: … }`,
+      );
     return used.flatMap(([op, name]) => {
       const argument = given[op];
       const isList = name === 'element' || name === 'key' || op === 'operations';
