@@ -115,7 +115,7 @@ interface MultiValueOptions<Value> extends RegisterOptions<Value> {
    * Merges concurrent values into one when they are read. It gets two or more different values, always in the
    * same order; null is a write that removed the value. An update of the field then always needs `basedOn`,
    * and no index can use it. If the function throws, or its result does not match the value schema, reads
-   * return `{ siblings }`. It must be pure: a region keeps its result until the entity changes.
+   * return `{ siblings }`. It must be pure: a region may keep its result until the entity changes.
    */
   readonly merge?: (siblings: readonly (Value | null)[]) => Value | null;
 }

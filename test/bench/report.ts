@@ -111,6 +111,6 @@ export function renderSummary(results: readonly NamedResult[]): string {
   }));
   return [
     invalid.length === 0 ? counts : `${counts}; invalid: ${invalid.join(', ')}`,
-    ...(rows.length === 0 ? [] : ['', renderTable(rows), '', 'Reasons: docs/benchmarks/README.md']),
+    ...(rows.length === 0 ? [] : ['', renderTable(rows)]),
   ].join('\n');
 }
