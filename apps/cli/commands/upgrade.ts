@@ -38,8 +38,8 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
 }
 
 /**
- * A process of the earlier version does not know the new protocol version. If it gets the request, it responds
- * that the upgrade to its own version is finished.
+ * A process of the earlier version does not know the new protocol version. If it gets the request, it
+ * responds that the upgrade to its own version is finished.
  *
  * @throws CommandFailed if processes of several minor versions run
  */
