@@ -414,7 +414,7 @@ export const settingDefinitions = {
     example: '20',
     schema: wholeNumber(1, publishIntervalMillisMax).default(timingDefault.publishIntervalMillis),
     description:
-      'Interval at which a process under load publishes its events to Kafka. A shorter one lowers the replication lag, and costs CPU time in all regions: see [Sizing](../operating/sizing.md#lag-or-cpu-time). While commits are slow, a short interval doubles, up to 40 ms. Strong writes and writes with `acks` do not wait for it. It may differ between processes. Above 50, the alert `AtollConvergenceSlow` can fire',
+      'Interval at which a process under load publishes its events to Kafka. A shorter one lowers the replication lag, and costs CPU time in all regions. An event waits for half of it on average. While commits are slow, a short interval doubles, up to 40 ms. Strong writes and writes with `acks` do not wait for it. It may differ between processes. Above 50, the alert `AtollConvergenceSlow` can fire',
   },
   mutationRetentionHours: {
     env: 'ATOLL_MUTATION_RETENTION_HOURS',
