@@ -24,7 +24,22 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | \`--region <name>\` | The region that gets the request. Default: the first | |
 | \`--port-base <port>\` | The first port of \`atoll dev\`. Default: ${portBaseDefault} | |
 
+With \`--endpoint\`, the file in \`ATOLL_OPERATOR_SETTINGS\` is not used, so its token reaches no other address. Pass it as \`--settings\` instead.
+
 Set \`ATOLL_DEPLOYMENT\` wherever you set \`ATOLL_ENDPOINTS\`. Otherwise a wrong URL can send a command that was meant for staging to production.
+
+Use the [admin address](../operating/load-balancers.md#two-addresses) of each region, which responds even while the region is not ready.
+
+## In the image
+
+The image contains the operator commands, so you can run them without a network route to the regions. Pass the token on standard input, where process lists and audit logs do not show it:
+
+\`\`\`
+kubectl exec -i deployment/atoll -- atoll status --token - < deployment/secrets/admin-token
+docker exec -i CONTAINER atoll status --token - < deployment/secrets/admin-token
+\`\`\`
+
+The command finds the regions in the settings of the container. If they do not use the default ports, list them with \`--endpoint\`. It shares the container's memory and CPU with the region, so run a large \`import\`, \`export\` or \`undo\` elsewhere.
 
 ## While you develop
 
