@@ -72,7 +72,7 @@ export interface EntityOptions<
    */
   readonly historyDays?: number;
   /**
-   * A TTL (time to live), which needs `historyDays`, and implies `purge` (`docs/operating/retention.md`).
+   * A TTL (time to live), which needs `historyDays`, and implies `purge` (`docs/guides/lifetimes.md`).
    * Declare it in all regions. Nothing is deleted while a region is away. Default: false.
    *
    * A duration, such as `'12h'` or `'90d'`, deletes an entity at least that long after its last write. It

@@ -22,7 +22,7 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
         const region = chooseRegion(regions, flags.region);
         const result = await finishUpgrade(region, { dryRun: flags.apply !== true });
         const { applied, protocolVersion, pendingIn } = result;
-        if (pendingIn.length === 0) await requireOneVersion(regions);
+        if (pendingIn.length === 0) await requireOneMinorVersion(regions);
         const version = `protocol version ${protocolVersion}`;
         output.answer(result, () => {
           if (pendingIn.length === 0)
@@ -43,7 +43,7 @@ export function addUpgradeCommands(cli: Command, invocation: Invocation): void {
  *
  * @throws CommandFailed if processes of several minor versions run
  */
-async function requireOneVersion(regions: readonly RegionClient[]): Promise<void> {
+async function requireOneMinorVersion(regions: readonly RegionClient[]): Promise<void> {
   // The command itself needs a route to only one region.
   const read = await Promise.allSettled(regions.map((region) => readTopology(region)));
   const topologies = read.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));

@@ -17,7 +17,7 @@ import type { LogFault } from './read-failures.js';
  * It includes every attempt of a retried command, because each has replaced values in its own region. It
  * leaves out erased events.
  *
- * Each such event is read, so many conflicts on one entity slow its history and its compaction.
+ * Each such event is read. An entity with many conflicts therefore has a slow history and compaction.
  */
 export async function* eventsWithMet(
   { log, entityLog }: { readonly log: Pick<EventLog, 'conflicts'>; readonly entityLog: EntityLog },

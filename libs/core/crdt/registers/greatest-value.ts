@@ -19,7 +19,7 @@ export interface RankedWrite<Value> extends Write {
 export type Ranking<Value> = (a: Value, b: Value) => number;
 
 /**
- * A write below so many greater values is spare. Otherwise each falling value would lengthen the state.
+ * A write below this many greater values is spare. Otherwise each falling value would lengthen the state.
  *
  * Of the writes below all these values, the state keeps only the latest. If a concurrent delete removes the
  * greater values, that write shows instead of the best remaining one.
