@@ -77,9 +77,7 @@ const regionRows = {
   internal: ['leavesCommandOpen', 'leavesActionOpen'],
 } satisfies Record<string, readonly Column[]>;
 
-/** The table of all codes, including those that only the client has. */
-export const errorRows = {
-  ...regionRows,
+const clientRows = {
   client_closed: ['mayFollowEffect'],
   earlier_attempt_failed: [],
   not_converged: [],
@@ -88,10 +86,13 @@ export const errorRows = {
   result_erased: ['mimicsRejection', 'mayFollowEffect'],
 } satisfies Record<string, readonly Column[]>;
 
+/** The table of all codes. The annotations let a bundler leave it out of a browser's code. */
+export const errorRows = /* @__PURE__ */ Object.assign({}, regionRows, clientRows);
+
 export type ErrorCode = keyof typeof regionRows;
 
 /** All error codes of a region. */
-export const errorCodes = Object.keys(regionRows) as readonly ErrorCode[];
+export const errorCodes = /* @__PURE__ */ Object.keys(regionRows) as readonly ErrorCode[];
 
 /** False for an unknown code, such as that of a later release or of another service. */
 export function codeSays(code: unknown, column: Column): boolean {
