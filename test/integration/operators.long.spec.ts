@@ -258,16 +258,14 @@ describe('an import from psql', () => {
     for (const row of [2_501, 6_501]) {
       const { child, printed, ended } = atoll('us', 'import', 'cart');
       context.onTestFinished(() => void child.kill('SIGKILL'));
-      // The input stays open, so the import cannot end first. Only JSON is imported before its end. The kill
-      // breaks the pipe.
-      const lines = expected.slice(0, row + 2_000).map((entity) => `${JSON.stringify(entity)}\n`);
-      child.stdin.on('error', () => undefined).write(lines.join(''));
+      child.stdin.end(expected.map((entity) => `${JSON.stringify(entity)}\n`).join(''));
       await until(async () => {
         expect(child.exitCode, printed.err).toBeNull();
         return (await clients.us.read({ type: 'cart', id: `cart-${row}` })).value !== null;
       });
       child.kill('SIGKILL');
       await ended;
+      expect(child.signalCode, 'the import ended before the kill').toBe('SIGKILL');
     }
     const last = atoll('us', 'import', 'cart', '--csv');
     last.child.stdin.end(csv);
