@@ -10,13 +10,29 @@ declare const release: { readonly name: string; readonly paths: readonly string[
 /** With a weak signal, a request can hang for minutes. */
 const networkMillisMax = 3_000;
 
-self.addEventListener('install', (event) => event.waitUntil(storeRelease()));
+/** Not every browser has static routes, and TypeScript does not know them. */
+interface InstallEvent extends ExtendableEvent {
+  addRoutes?(rules: readonly object[]): Promise<void>;
+}
+
+self.addEventListener('install', (event) => event.waitUntil(Promise.all([addRoutes(event), storeRelease()])));
 self.addEventListener('activate', (event) => event.waitUntil(deleteOtherReleases()));
 self.addEventListener('fetch', (event) => {
   const { origin, pathname } = new URL(event.request.url);
   if (event.request.method === 'GET' && origin === location.origin && release.paths.includes(pathname))
     event.respondWith(load(event.request, pathname));
 });
+
+/**
+ * Sends the calls of the service past this worker. Chromium replaces a worker only when it is idle, so they
+ * would keep an old release active for minutes.
+ */
+async function addRoutes(event: InstallEvent): Promise<void> {
+  await event.addRoutes?.([
+    ...release.paths.map((pathname) => ({ condition: { urlPattern: { pathname } }, source: 'fetch-event' })),
+    { condition: { urlPattern: { pathname: '/*' } }, source: 'network' },
+  ]);
+}
 
 async function storeRelease() {
   const cache = await caches.open(release.name);

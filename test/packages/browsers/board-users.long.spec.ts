@@ -494,6 +494,10 @@ describe('without a network', () => {
     });
     await page.reload();
     await screen.button('Leave').waitFor();
+    const route = `fetch('/no-file').then((response) => response.text()).then(() => new Promise((resolve) =>
+      new PerformanceObserver((list) => list.getEntriesByName(origin + '/no-file').forEach((entry) =>
+        resolve(entry.workerFinalSourceType))).observe({ type: 'resource', buffered: true })))`;
+    expect(await page.evaluate(route), 'other requests must not keep the old worker busy').toBe('network');
     // Opening a cache that the worker has just deleted would create it again.
     await expect.poll(async () => (await names()).map((name) => name === firstName)).toEqual([false]);
     expect((await cached()).map((paths) => paths.join() === first.join())).toEqual([false]);
