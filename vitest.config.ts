@@ -177,7 +177,7 @@ export default defineConfig({
         workers: 1,
       }),
       project('containers', {
-        include: ['test/containers/**/*.spec.ts', 'examples/shop/test/{shop,confirmation}.spec.ts'],
+        include: ['test/containers/**/*.spec.ts', 'examples/shop/test/{shop,*confirmation}.spec.ts'],
         timeoutMillis: seconds(600),
         globals: true,
         workers: 1,

@@ -75,15 +75,3 @@ test('an order is in the sales table once, after failures and from the topics of
     { order_id: '47', sku: 'tea', quantity: 1 },
   ]);
 });
-
-test('the mailer does not start with the name of another deployment', async () => {
-  const config = join(__dirname, '..', 'atoll.config.ts');
-  await using atoll = await startAtoll<typeof schema, 'eu'>({ config, regions: ['eu'], servers: true });
-  const environment = jest.replaceProperty(process, 'env', { ...process.env, ATOLL_DEPLOYMENT: 'other' });
-  await jest.isolateModulesAsync(async () => {
-    const other = jest.requireActual<{ startMailer: typeof startMailer }>('../mailer/start-mailer');
-    environment.restore();
-    const starting = other.startMailer(atoll.brokers.eu, { origin: 'eu', send: async () => undefined });
-    await expect(starting.then((mailer) => mailer.close())).rejects.toThrow('does not host this topic');
-  });
-});
