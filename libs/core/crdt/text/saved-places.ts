@@ -93,7 +93,8 @@ function placesOf(
     // Equal insertions are equal at their first place. Different ones at one index both show.
     const insert = (text.slice(first, index) + edit.insert).slice(0, edit.insert.length);
     const key = remove > 0 ? idsBetween(index, index + remove) : [idsBetween(first - 1, first + 1), insert];
-    const lines = widened(text, { index: first, remove: left + remove + right, insert: '' });
+    const range = { index: first, remove: left + remove + right, insert: '' };
+    const lines = widened(text, insert === '' && left + right === 0 ? withoutOwnBreak(text, range) : range);
     const isSame = lines.index === lastLines?.index && lines.remove === lastLines.remove;
     // With the line breaks around them, which adjacent lines share.
     const ids = isSame ? [] : idsBetween(lines.index - 1, lines.index + lines.remove + 1);
@@ -110,6 +111,16 @@ function placesOf(
     ]);
   }
   return places;
+}
+
+/** Deleted lines take one line break along. That does not change the line on its other side. */
+function withoutOwnBreak(text: string, deletion: Place): Place {
+  const { index, remove } = deletion;
+  const end = index + remove;
+  if (text[end - 1] === '\n' && (text[index - 1] ?? '\n') === '\n')
+    return { ...deletion, remove: remove - 1 };
+  const leading = end === text.length ? (/^\r?\n/.exec(text.slice(index))?.[0].length ?? 0) : 0;
+  return { ...deletion, index: index + leading, remove: remove - leading };
 }
 
 /** In a text that only repeats itself, each edit can slide from end to end. */

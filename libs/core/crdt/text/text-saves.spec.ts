@@ -123,6 +123,19 @@ it('adjacent lines have a conflict; distant lines and typing at one place have n
   regions.heal().thenEverywhere('yyx\nb\nz').thenConflicts();
 });
 
+it.each(['\n', '\r\n'])('a deleted line has a conflict only with the lines beside it: %j', (lineBreak) => {
+  const lines = ['one', 'two', 'three', 'four', 'five'];
+  for (const end of ['', lineBreak])
+    for (const deleted of lines.keys())
+      for (const changed of lines.keys()) {
+        const textOf = (some: string[]): string => some.join(lineBreak) + end;
+        const edited = lines.with(changed, 'new');
+        const regions = merge(textOf(lines), textOf(lines.toSpliced(deleted, 1)), textOf(edited));
+        if (Math.abs(deleted - changed) < 2) expect(hasConflict(regions)).toBe(true);
+        else regions.thenEverywhere(textOf(edited.toSpliced(deleted, 1))).thenConflicts();
+      }
+});
+
 describe('equal changes of a repeated block, of which only one has another title', () => {
   const page = (title: string, block: string, count: number) =>
     `${title}\n\nintro\n\n${block.repeat(count)}end`;
