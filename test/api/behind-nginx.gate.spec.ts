@@ -4,6 +4,7 @@ import { Controller, Module, NotFoundException, Param, Post } from '@nestjs/comm
 import { NestFactory } from '@nestjs/core';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { connectAtoll, type Session } from '@atoll/client';
+import { sharing } from '@atoll/client/internal';
 import { AtollModule, AtollSession } from '@atoll/nestjs';
 import { counter, defineAtoll, entity } from '@atoll/schema';
 import { requiredProgram } from '../required-program.js';
@@ -25,7 +26,11 @@ describe('a region behind nginx', { timeout: 120_000 }, () => {
   const pathLike = ['ada/../bob', 'docs/start', '/', 'a//b', './bob'];
   const others = ['50% off', '%2F', 'a?b#c', 'a+b c', '日本', 'a\\b', '...'];
 
-  async function pagesAt(context: TestContext, end: string) {
+  /** Only a call in a request of its own has its id in the path. */
+  async function pagesAt(context: TestContext, end: string, request: 'own' | 'shared') {
+    const { callsMin } = sharing;
+    sharing.callsMin = request === 'own' ? 2 : 1;
+    onTestFinished(() => void (sharing.callsMin = callsMin));
     const atoll = connectAtoll<typeof schema>({
       ...steady,
       regions: { us: await behindNginx(context, doors.us.url + end) },
@@ -35,7 +40,7 @@ describe('a region behind nginx', { timeout: 120_000 }, () => {
   }
 
   it('rejects a call whose path the proxy has changed, and names the proxy', async (context) => {
-    const pages = await pagesAt(context, '/');
+    const pages = await pagesAt(context, '/', 'own');
     const rejection = { code: 'invalid_request', message: expect.stringContaining('proxy_pass') };
     for (const id of [...pathLike, '..', '.'])
       for (const call of [() => pages.update(id, view), () => pages.read(id), () => pages.delete(id)])
@@ -44,8 +49,11 @@ describe('a region behind nginx', { timeout: 120_000 }, () => {
     for (const id of others) expect(await pages.update(id, view)).toMatchObject({ id });
   });
 
-  it('gives each call to its entity if the proxy leaves the path alone', async (context) => {
-    const pages = await pagesAt(context, '');
+  it.for([
+    ['the proxy leaves the path alone', '', 'own'],
+    ['it is in a shared request', '/', 'shared'],
+  ] as const)('gives each call to its entity if %s', async ([, end, request], context) => {
+    const pages = await pagesAt(context, end, request);
     for (const id of [...pathLike, ...others]) {
       expect(await pages.update(id, view)).toMatchObject({ id });
       expect(await pages.read(id)).toMatchObject({ id, value: { views: expect.any(Number) } });
