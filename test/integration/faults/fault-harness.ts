@@ -23,6 +23,7 @@ import { stackFaults, type StackFaults } from '@atoll/devstack/stack-faults.js';
 import { attachStack, DevStackError, type DevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
 import { build } from '../../build.js';
 import { compiledModule } from '../../paths.js';
+import { isSearch } from '../../search.js';
 import { OwnDatabase } from '../own-database.js';
 import { deployments } from '../side-stack.js';
 import { until } from '../until.js';
@@ -172,6 +173,8 @@ async function planRegion(stack: DevStack, region: string, options: FaultHarness
       deployment,
       url: `${options.tls ? 'https' : 'http'}://127.0.0.1:${ports.http}`,
       timeoutMillis: 4_000,
+      // With the default, a call fails if its process gets no CPU for half a second, as beside cold brokers.
+      queueMillis: isSearch ? undefined : 60_000,
     });
     const logFile = join(stack.descriptor.logDirectory, `${name}-${randomBytes(3).toString('hex')}.log`);
     return { region, name, ports, deployment, client, logFile };
