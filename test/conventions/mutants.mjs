@@ -1969,7 +1969,7 @@ export const mutants = [
     find: ' && countConflicts(type, state) === undefined;',
     replace: ' && countConflicts(type, state) !== null;',
     spec: 'libs/engine/retention/purges.spec.ts',
-    test: 'stays while it has an open conflict, which a second delete ends',
+    test: 'stays while it has an open conflict, which expiry ends with a second delete',
   },
   {
     rule: '§17',

@@ -37,6 +37,8 @@ const wait = { maxWaitMillis: 500 };
 async function start(options: Partial<MemoryWorldOptions> = {}) {
   /** The regions whose sweep finds nothing. */
   const held = new Set<string>();
+  /** While it is late, expiry finds nothing. */
+  const expiry = { isLate: false };
   const logs = new Map<string, EventLog>();
   const releases = new Map([['us', expiring]]);
   const world = await MemoryWorld.started({
@@ -46,10 +48,16 @@ async function start(options: Partial<MemoryWorldOptions> = {}) {
     shards: 1,
     timing: new Map(regions.map((region) => [region, shortDays])),
     observe(region, ports) {
-      const { purges } = ports.log;
+      const { purges, entities } = ports.log;
       const tombstones: typeof purges.tombstones = async (type, part, limit) =>
         limit > 1 && held.has(region) ? [] : purges.tombstones(type, part, limit);
-      const log = { ...ports.log, purges: Object.create(purges, { tombstones: { value: tombstones } }) };
+      const listEntities: typeof entities.listEntities = async (...page) =>
+        expiry.isLate ? [] : entities.listEntities(...page);
+      const log = {
+        ...ports.log,
+        purges: Object.create(purges, { tombstones: { value: tombstones } }),
+        entities: Object.create(entities, { listEntities: { value: listEntities } }),
+      };
       logs.set(region, log);
       return { ...ports, log };
     },
@@ -63,6 +71,7 @@ async function start(options: Partial<MemoryWorldOptions> = {}) {
   return {
     world,
     held,
+    expiry,
     logs,
     database,
     send,
@@ -135,7 +144,8 @@ describe('a deleted entity', () => {
 
   it('stays while it has an open conflict, which expiry ends with a second delete', async () => {
     const types = typesWith({ onDelete: 'delete-wins', historyDays: 7, expires: true });
-    const { world, send, bury, hasRow, untilPurged } = await start({ types, releases: new Map() });
+    const { world, send, bury, hasRow, expiry } = await start({ types, releases: new Map() });
+    expiry.isLate = true;
     await like(world, 'us');
     await world.converged();
     world.links.isolate('eu', ['us', 'ap']);
@@ -143,8 +153,9 @@ describe('a deleted entity', () => {
     await like(world, 'eu');
     world.links.healAll();
     await bury({ type: 'likes', id: 'b' });
-    await untilPurged(regions, 'likes/b');
-    expect(hasRow('us')).toBe(true);
+    await world.clock.advance(purgeMillis);
+    expect([hasRow('us'), hasRow('us', 'likes/b')]).toEqual([true, false]);
+    expiry.isLate = false;
     await world.clock.advance(purgeMillis);
     expect(hasRow('us')).toBe(false);
   });
