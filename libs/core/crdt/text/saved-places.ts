@@ -136,8 +136,13 @@ function slideOf(text: string, { index, remove, insert }: Place): readonly [left
   let [left, right] = [0, 0];
   while (text[index - 1 - left] === moved.at(-1 - (left % moved.length))) left += 1;
   while (text[index + remove + right] === moved[right % moved.length]) right += 1;
-  // The places of such a deletion all overlap, so its own lines are enough.
-  return left + right < remove ? [0, 0] : [left, right];
+  const [first, end] = [index - left, index + remove + right];
+  const passed = text.slice(first, index) + text.slice(index + remove, end);
+  const passesLine = /\n[^\r\n]+\r?\n/.test(
+    (first === 0 ? '\n' : '') + passed + (end === text.length ? '\n' : ''),
+  );
+  // If the places of a deletion all overlap, its own lines are enough, unless it may have meant another line.
+  return left + right < remove && !passesLine ? [0, 0] : [left, right];
 }
 
 /** Finds the ids between two indexes: client, first clock and length, for each range. */

@@ -136,6 +136,45 @@ it.each(['\n', '\r\n'])('a deleted line has a conflict only with the lines besid
       }
 });
 
+it.each([
+  ['x\n', 'p\nq', '\ny'],
+  ['', 'p\nq', ''],
+  ['', 'p\nq', '\n'],
+  ['x\n', 'p\nq\ns\nt\nu', '\ny'],
+])('a deletion relies on both copies of its repeated lines: %j, %j, %j', (head, copy, tail) => {
+  const page = (...parts: string[]): string => head + parts.join('\n') + tail;
+  const shorter = copy.slice(2);
+  for (const second of [page(shorter, 'r', copy), page(copy, 'r', copy.slice(0, -2))])
+    expect(hasConflict(merge(page(copy, 'r', copy), page(copy), second)), second).toBe(true);
+});
+
+it('two deletions among repeated lines have a conflict, unless each way to read them gives the merge', async () => {
+  const lines = fc.array(fc.constantFrom('p', 'q', 'r'), { minLength: 7, maxLength: 7 });
+  const deletion = fc.record({ at: fc.nat(6), count: fc.integer({ min: 1, max: 3 }) });
+  await fc.assert(
+    fc.property(lines, deletion, deletion, fc.constantFrom('', '\n'), (base, one, other, end) => {
+      const without = (...ranges: (typeof one)[]): string =>
+        base
+          .filter((_, line) => !ranges.some(({ at, count }) => line >= at && line < at + count))
+          .join('\n') + end;
+      const readingsOf = (range: typeof one) =>
+        base
+          .flatMap((_, at) => [1, 2, 3].map((count) => ({ at, count })))
+          .filter((reading) => without(reading) === without(range));
+      fc.pre(without(one) !== without(other));
+      const regions = merge(without(), without(one), without(other));
+      if (hasConflict(regions)) return;
+      for (const a of readingsOf(one))
+        for (const b of readingsOf(other)) regions.thenEverywhere(without(a, b));
+    }),
+    { numRuns: propertyRuns(4_000) },
+  );
+});
+
+it('a deleted paragraph has no conflict with a change of the one before', () => {
+  merge('a\n\nb\n\nc', 'a\n\nc', 'x\n\nb\n\nc').thenEverywhere('x\n\nc').thenConflicts();
+});
+
 describe('equal changes of a repeated block, of which only one has another title', () => {
   const page = (title: string, block: string, count: number) =>
     `${title}\n\nintro\n\n${block.repeat(count)}end`;
